@@ -16,6 +16,9 @@ use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replication};
 use crate::world::key_of;
 
+/// The time by which a new leader's first write can precede the report of its role, in ms.
+const ROLE_REPORT_MS: u64 = 100;
+
 /// Retention expired the log below `end`. With replication, only a release record does that, and
 /// otherwise the deletion of a segment. E6 and E1 check that the event was due.
 struct Trimmed {
@@ -192,30 +195,44 @@ impl<'a> Log<'a> {
         detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
     }
 
-    /// Returns the log offsets at which other logs have left `path`: those of detached replicas, and
-    /// those of a pair's masters that served other records while `path` already had its own.
+    /// Returns the log offsets at which logs with messages have left `path`: those of detached replicas,
+    /// and those of a pair's masters whose epoch is later than the one that `path` continues.
     pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {
         let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
         let is_fork = |written: &&Written| {
             let mut nodes =
                 written.copies.iter().map(|copy| &self.broker.copies[copy.replica].node);
-            // The other master can also continue after both have written at that offset.
-            let is_outlived = |rival: &&Written| {
-                let is_later_write = |later: &Written| {
-                    later.copies[0].replica == written.copies[0].replica
-                        && later.record.address >= written.record.address
-                        && !is_on_path(later.index)
-                };
+            let is_undone = |rival: &&Written| {
                 self.broker.replication != Replication::Raft
                     && rival.record.address == written.record.address
-                    && self.tree.records[rival.index..].iter().any(is_later_write)
+                    && self.epoch_start_ms(rival) < self.epoch_start_ms(written)
+                    && self.has_message_from(written)
             };
             !is_on_path(written.index)
                 && written.parent.is_none_or(is_on_path)
-                && (nodes.any(|node| self.ledger.was_detached(node))
-                    || path.iter().any(is_outlived))
+                && (nodes.any(|node| self.ledger.was_detached(node)) || path.iter().any(is_undone))
         };
         self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
+    }
+
+    /// Returns the true time of the startup or promotion that began the epoch of a record, in ms.
+    fn epoch_start_ms(&self, written: &Written) -> Option<u64> {
+        let node = &self.broker.copies[written.copies[0].replica].node;
+        let starts = [Fault::Started, Fault::RoleChanged];
+        let entries = self.ledger.of(node).filter(|entry| starts.contains(&entry.fault));
+        let times = entries.map(|entry| entry.at_ms);
+        times.filter(|at_ms| *at_ms <= written.at_ms() + ROLE_REPORT_MS).last()
+    }
+
+    /// Returns true if `first` or a record that continues it is a message.
+    fn has_message_from(&self, first: &Written) -> bool {
+        let mut branch = BTreeSet::from([first.index]);
+        self.tree.records[first.index..].iter().any(|written| {
+            if written.parent.is_some_and(|parent| branch.contains(&parent)) {
+                branch.insert(written.index);
+            }
+            branch.contains(&written.index) && !written.record.is_state()
+        })
     }
 
     pub(crate) fn has_pool(&self) -> bool {

@@ -15,8 +15,9 @@ const TRUE_ENDS: Claim = Claim {
     sentence: "A leader records a lost tail only after an event that can lose visible messages, and \
                with the ends that its queues had when its role began.",
     source: "docs/internals/lost-tails.md, After a lost tail",
-    limits: "After a fork, the ends are those at which the logs diverged. A promotion that loses a \
-             delivered message needs a record, and C3 checks that no other record is missing.",
+    limits: "After a detachment or a returned tail, the ends are those at which the logs \
+             diverged. A promotion that loses a delivered message needs a record, and C3 checks that no \
+             other record is missing.",
 };
 
 /// Returns the log offset at which the role of a declaration's writer began.

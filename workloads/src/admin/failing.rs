@@ -3,7 +3,7 @@
 use hotfire_client::GroupChange;
 use message::topic;
 use protocol::RequestCode as Code;
-use protocol::body::{DelayedList, Diagnosis, RetryCounts};
+use protocol::body::{DelayedList, RetryCounts};
 use runtime::sometimes;
 use serde_json::json;
 
@@ -105,10 +105,5 @@ async fn check_retries(session: &Session, expected: usize) -> Step {
 }
 
 async fn check_finding(session: &Session, expected: bool) -> Step {
-    let response =
-        session.query(Code::GET_CONSUME_STATS, json!({ (Diagnosis::FIELD): true })).await?;
-    let groups = response.decode(Diagnosis::decode)?.groups;
-    let mut findings = groups.iter().flat_map(|group| &group.findings);
-    let is_reported = findings.any(|finding| finding.kind == "group-failing");
-    response.check("the presence of group-failing", is_reported, expected)
+    session.has_group_finding(&session.name, "group-failing", expected).await
 }

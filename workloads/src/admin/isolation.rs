@@ -60,6 +60,7 @@ pub(super) async fn check_isolation(session: &Session) -> Step {
     other.close().await;
     session.ok(roll_back).await?;
     check_dead_letter_access(session, &account).await?;
+    check_named_denial(session, &account).await?;
     check_delegation(session, &account).await?;
     session.get(Code::DELETE_ACL_CONFIG, json!({ "accessKey": name })).await?;
     Ok(())
@@ -67,12 +68,7 @@ pub(super) async fn check_isolation(session: &Session) -> Step {
 
 /// Checks that a query by destination omits the half message `id`, instead of being denied.
 async fn check_staged_query(session: &Session, account: &Credentials, id: &str) -> Step {
-    let fields = json!({
-        "topic": message::topic::TRANS_HALF, "key": id, "maxNum": 1, "beginTimestamp": 0,
-        "endTimestamp": i64::MAX, BY_DESTINATION: true,
-    });
-    let query = session.queue_request(Code::QUERY_MESSAGE, fields);
-    let response = session.call_as(Some(account), query).await?;
+    let response = session.call_as(Some(account), staged_query(session, id)).await?;
     if response.code() == Status::SUCCESS {
         return Err(
             response.malformed("a query returned another account's half message".to_owned())
@@ -83,6 +79,23 @@ async fn check_staged_query(session: &Session, account: &Credentials, id: &str) 
         response.code() == Status::NO_PERMISSION,
         false,
     )
+}
+
+fn staged_query(session: &Session, id: &str) -> RemotingCommand {
+    let fields = json!({
+        "topic": message::topic::TRANS_HALF, "key": id, "maxNum": 1, "beginTimestamp": 0,
+        "endTimestamp": i64::MAX, BY_DESTINATION: true,
+    });
+    session.queue_request(Code::QUERY_MESSAGE, fields)
+}
+
+/// Checks that a rule which denies the topic of half messages also applies to a query by destination.
+async fn check_named_denial(session: &Session, account: &Credentials) -> Step {
+    let resource = format!("Topic:{}", message::topic::TRANS_HALF);
+    let entry = json!({ "resource": resource, "actions": ["All"], "decision": "Deny" });
+    let policy = post(Code::AUTH_UPDATE_ACL, json!({ "policies": [{ "entries": [entry] }] }));
+    session.ok(with(policy, json!({ "subject": format!("User:{}", session.name) }))).await?;
+    check_denied(session, account, staged_query(session, "any")).await
 }
 
 /// Checks that the account's white list does not apply to a delegated request.
@@ -123,7 +136,11 @@ async fn check_dead_letter_access(session: &Session, account: &Credentials) -> S
 /// Sends a request that must fail. A fault can change the error, but never excuses a success.
 async fn check_denied(session: &Session, account: &Credentials, request: RemotingCommand) -> Step {
     let response = session.call_as(Some(account), request).await?;
+    let remark = response.command.remark.as_deref().unwrap_or_default();
     match response.code() {
+        Status::NO_PERMISSION if remark.contains("--allow 'Topic:RMQ_SYS_") => {
+            Err(response.malformed("the remedy exposes the messages of all teams".to_owned()))
+        }
         Status::NO_PERMISSION => Ok(()),
         Status::SYSTEM_ERROR | Status::SYSTEM_BUSY => Err(response.interrupted()),
         _ => Err(response.malformed("an account without permissions was not denied".to_owned())),

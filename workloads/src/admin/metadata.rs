@@ -77,6 +77,7 @@ pub(super) async fn change_group(session: &Session) -> Step {
     session.ok(get_config()).await?.has("/retryMaxTimes", 3)?;
     session.expect(session.pull_request(json!({})), Status::NO_PERMISSION).await?;
     session.expect(session.pop_request(json!({})), Status::NO_PERMISSION).await?;
+    session.has_group_finding(name, "group-paused", true).await?;
 
     let enabled = json!({ "groupName": name, "consumeBroadcastEnable": false });
     let list = json!({ "groupConfigList": [enabled] });

@@ -11,7 +11,9 @@ mod closing;
 mod consumption;
 mod context;
 mod failing;
+mod findings;
 mod grpc;
+mod holds;
 mod http;
 mod invalid;
 mod isolation;
@@ -29,6 +31,7 @@ mod replica_pulls;
 mod revocation;
 pub(crate) mod session;
 mod settings;
+mod starts;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,6 +50,7 @@ pub use self::plan::{Op, Plan, Procedure, plan};
 pub(crate) use self::pop::consumer::{Delivery, deliveries, receipt};
 pub use self::pop::lease::POP_LEASES_MIN;
 use self::session::{Failure, Session, Step};
+pub use self::settings::REGION;
 use crate::smaller::{Number, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
 
@@ -213,6 +217,8 @@ impl Operator {
             Procedure::MessageStatus => cx.run(message_status::follow_messages(cx)),
             Procedure::Policies => cx.run(policies::compare_decisions(cx)),
             Procedure::ReplicaPulls => cx.run(replica_pulls::pull_each_offset(cx)),
+            Procedure::Starts => cx.run(starts::start_groups(cx)),
+            Procedure::Holds => cx.run(holds::shorten_retention(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),

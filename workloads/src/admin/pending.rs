@@ -1,7 +1,8 @@
 //! The procedures for delayed messages, half messages and dead letters.
 
 use message::topic::pop_retry;
-use protocol::body::DelayOffsetSerializeWrapper;
+use protocol::body::{DeadLetterMarks, DelayOffsetSerializeWrapper};
+use protocol::header::ConsumerSendMsgBackRequestHeader as SendBack;
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use serde_json::json;
@@ -101,21 +102,40 @@ pub(super) async fn create_dead_letters(session: &Session) -> Step {
     session.expect(exhausted.clone(), Status::SUBSCRIPTION_GROUP_NOT_EXIST).await?;
     session.ok(session.heartbeat(name, ("TAG", "*"))).await?;
     let send_back = json!({ "offset": log_offset(&sent)?, "originMsgId": format!("{name}-failed"), "delayLevel": 0 });
-    session.query(Code::CONSUMER_SEND_MSG_BACK, send_back).await?;
+    session.query(Code::CONSUMER_SEND_MSG_BACK, send_back.clone()).await?;
     session.ok(exhausted).await?;
     session.wait_for_messages(&dead_letters, 2).await?;
     session.ok(session.topic_request(json!({ "topic": dead_letters }))).await?;
     session.pulls(json!({ "topic": dead_letters }), &["failed", "exhausted"]).await?;
     sometimes!("admin: dead letters were read");
-    retry_dead_letter(session, (&dead_letters, &retries)).await
+    retry_dead_letter(session, (&dead_letters, &retries)).await?;
+
+    // An operator's redelivery is not a repetition of the consumer's send-back.
+    let redelivery = json!({ (SendBack::RETRY_DEAD_LETTER): true, (SendBack::ANY_MESSAGE): true });
+    let send_back = session.queue_request(Code::CONSUMER_SEND_MSG_BACK, send_back);
+    let redelivered = session.ok(with(send_back, redelivery)).await?;
+    redelivered.check("a repetition", redelivered.field(SendBack::REPEATED).ok(), None)
 }
 
-/// Redelivers the first dead letter, which must reach the group's retry topic and no other topic.
+/// Redelivers the first dead letter, which must reach the group's retry topic and no other topic. A
+/// rejected attempt precedes that, and must mark nothing.
 async fn retry_dead_letter(session: &Session, (dead_letters, retries): (&str, &str)) -> Step {
     let pulled = session.ok(session.pull_request(json!({ "topic": dead_letters }))).await?;
     let retry =
         json!({ "offset": pulled.first_log_offset()?, "delayLevel": 0, "retryDeadLetter": true });
-    session.query(Code::CONSUMER_SEND_MSG_BACK, retry).await?;
+    let retry = session.queue_request(Code::CONSUMER_SEND_MSG_BACK, retry);
+    for (permission, code, status) in
+        [(4, Status::NO_PERMISSION, "new"), (6, Status::SUCCESS, "retried")]
+    {
+        session.ok(session.topic_request(json!({ "topic": retries, "perm": permission }))).await?;
+        session.expect(retry.clone(), code).await?;
+        let fields = json!({ "topic": dead_letters, (DeadLetterMarks::FIELD): true });
+        let marks = session.query(Code::GET_MAX_OFFSET, fields).await?;
+        // A broker records no marks until all replicas have connected.
+        if !marks.command.body.is_empty() {
+            marks.check("the mark", marks.decode(DeadLetterMarks::decode)?.status(0), status)?;
+        }
+    }
     // The response to this query includes every acknowledged message.
     for (topic, end) in [(retries, 1), (&session.name, 1), (dead_letters, 2)] {
         let response = session.query(Code::GET_MAX_OFFSET, json!({ "topic": topic })).await?;

@@ -78,6 +78,10 @@ pub enum Procedure {
     Policies,
     /// Pulls from any replica, and checks the offsets in its responses.
     ReplicaPulls,
+    /// Starts new groups at a time and at the end.
+    Starts,
+    /// Previews, postpones, confirms and undoes a shorter retention.
+    Holds,
 }
 
 impl Procedure {
@@ -134,7 +138,7 @@ impl Procedure {
     ];
 
     /// The cheap procedures that always run after the faults.
-    const ALWAYS: [Self; 2] = [Self::Policies, Self::ReplicaPulls];
+    const ALWAYS: [Self; 4] = [Self::Policies, Self::ReplicaPulls, Self::Starts, Self::Holds];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not
     /// have received yet.

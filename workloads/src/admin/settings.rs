@@ -4,11 +4,27 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 use invariants::history::{Basis, Mismatch};
+use protocol::settings::UNSET;
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use runtime::sync::Mutex;
 
 use super::session::{Failure, Session, Step};
+
+/// The `regionId` that the operator expects in each broker's configuration file.
+pub const REGION: &str = "SimulatedZone";
+
+const INVALID_LINES: [&str; 9] = [
+    "brokerPermission=9",
+    "traceOn=maybe",
+    "brokerName=other",
+    "traceOn",
+    "fileReservedTime=0",
+    "fileReservedTime=<unset>",
+    "diskMaxUsedSpaceRatio=101",
+    "maxMessageSize=999999999",
+    "shutdownDrainTime=1",
+];
 
 /// For each broker address, the values that `regionId` may have.
 #[derive(Default)]
@@ -38,14 +54,16 @@ pub(super) async fn change_settings(session: &Session, regions: &Regions) -> Ste
     check_region(session, regions).await?;
     // The two permissions differ only in the inherit bit, but a change triggers a registration.
     let permission = if session.setting("brokerPermission").await? == "6" { 7 } else { 6 };
-    regions.lock().entry(address.clone()).or_default().unknown.push(name.clone());
+    // Every second change restores the configured region.
+    let (value, region) = if permission == 7 { (&**name, &**name) } else { (UNSET, REGION) };
+    regions.lock().entry(address.clone()).or_default().unknown.push(region.to_owned());
     session
-        .ok(update(format!("# A comment\nregionId = {name}\nbrokerPermission={permission}")))
+        .ok(update(format!("# A comment\nregionId = {value}\nbrokerPermission={permission}")))
         .await?;
     if let Some(region) = regions.lock().get_mut(address) {
         region.acknowledged = region.unknown.pop();
     }
-    for invalid in ["brokerPermission=9", "traceOn=maybe", "brokerName=other", "traceOn"] {
+    for invalid in INVALID_LINES {
         session.rejects(update(format!("regionId=wrong\n{invalid}")), Status::SYSTEM_ERROR).await?;
     }
     session.rejects(update(&b"regionId=\xff"[..]), Status::SYSTEM_ERROR).await?;

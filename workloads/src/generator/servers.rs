@@ -31,7 +31,8 @@ pub(super) fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
         pool: has(Pool),
         pool_scarce: has(ScarcePool),
         kept_s: has(Retention).then(|| retention_s(selection)),
-        disk_kib: has(SmallDisk).then_some(span(1_000, 2_000)),
+        // As in production, a tenth of the disk has space for the longest message and its queues.
+        disk_kib: has(SmallDisk).then_some(span(1_500, 2_500)),
         copy_on_write: has(CopyOnWrite),
         // The disk decoder of the invariants recognizes only these sizes.
         index_entries: Some(pick(&[20, 200, 200, 200], rng)),

@@ -175,6 +175,8 @@ pub(crate) fn prepare_operations(config: &mut BrokerConfig, plan: &Plan, rng: &R
         None => rng.below(6_000).saturating_sub(3_000),
     };
     config.properties.push(("shutdownDrainTime".to_owned(), drain_ms.to_string()));
+    config.region = workloads::admin::REGION.to_owned();
+    config.properties.push(("regionId".to_owned(), config.region.clone()));
     let joining = plan.operator(Task::Scale).and_then(|operator| operator.joining_broker());
     config.auto_create_topic = joining != Some(&config.name);
 }

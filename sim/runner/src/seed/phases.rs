@@ -80,6 +80,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         stalls.extend(tier.as_ref().and_then(|tier| tier.check_objects(&mut director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
+            stalls.extend(chaos::report::check_final(&mut director).await);
             if plan.traffic.iter().any(|it| matches!(it, Traffic::Retention(_))) {
                 stalls.extend(expiry::check(&mut director, plan));
             }

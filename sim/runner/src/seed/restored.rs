@@ -10,11 +10,14 @@ use protocol::body::TierReport;
 pub(crate) struct Restore {
     /// The leader's report before the restore.
     pub(crate) report: TierReport,
+    /// The time up to which the log was restored, in ms since the Unix epoch.
+    pub(crate) until_ms: Option<u64>,
     /// The restored store, or the reason why the backup was unusable.
     pub(crate) result: Result<RestoredStore, String>,
 }
 
 pub(crate) struct RestoredStore {
+    pub(crate) store_id: String,
     /// The restored part of the log.
     pub(crate) range: Range<u64>,
     pub(crate) records: Vec<Record>,

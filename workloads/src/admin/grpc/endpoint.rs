@@ -7,6 +7,7 @@ use grpc::proto::{
     SendResult, Settings, Status, StatusResponse, SystemProperties, Time,
 };
 use grpc::{Client, ClientError, Commands, Responses};
+use hotfire_client::Credentials;
 
 use crate::admin::context::Context;
 use crate::admin::pop::lease::{Change, Delivery, Pop};
@@ -36,10 +37,20 @@ impl<'a> Endpoint<'a> {
 
     /// Connects to the replica with this remoting address.
     pub(super) async fn connect_to(cx: &'a Context<'a>, replica: &str, role: &str) -> Step<Self> {
+        Self::connect_as(cx, replica, role, cx.session.stage.credentials.as_ref()).await
+    }
+
+    /// Like [`Endpoint::connect_to`], with another account.
+    pub(super) async fn connect_as(
+        cx: &'a Context<'a>,
+        replica: &str,
+        role: &str,
+        account: Option<&Credentials>,
+    ) -> Step<Self> {
         let (stage, host) = (&cx.session.stage, replica.split(':').next().unwrap_or_default());
         let address = format!("{host}:{}", crate::grpc::PORT);
         let id = format!("{}-{role}", cx.session.name);
-        let client = Client::connect(&stage.runtime, &address, &id, stage.credentials.as_ref());
+        let client = Client::connect(&stage.runtime, &address, &id, account);
         Ok(Self { cx, client: client.await? })
     }
 

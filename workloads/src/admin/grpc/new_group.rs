@@ -5,7 +5,6 @@ use grpc::proto::{
 };
 use hotfire_client::GroupChange;
 use protocol::RequestCode as Code;
-use protocol::body::Diagnosis;
 use runtime::sometimes;
 use serde_json::json;
 
@@ -57,30 +56,12 @@ pub(super) async fn start_consumer(cx: &Context<'_>, is_fifo: bool) -> Step {
     session.sleep(REGISTRATION_MS).await;
     let stored = session.get(Code::GET_SUBSCRIPTIONGROUP_CONFIG, json!({ "group": group })).await?;
     stored.has("/consumeMessageOrderly", is_fifo)?;
-    check_order_finding(cx, &group, false).await?;
+    session.has_group_finding(&group, "group-unordered", false).await?;
 
     let unordered = GroupChange { ordered: Some(false), ..Default::default() };
     cx.client.admin().change_group_at(&session.address, &group, &unordered).await?;
-    check_order_finding(cx, &group, is_fifo).await?;
+    session.has_group_finding(&group, "group-unordered", is_fifo).await?;
     sometimes!("admin: a group was created as ordered for a FIFO topic", is_fifo);
-    check_namespace_finding(cx).await
-}
-
-async fn check_order_finding(cx: &Context<'_>, group: &str, expected: bool) -> Step {
-    let fields = json!({ "consumerGroup": group, (Diagnosis::FIELD): true });
-    let response = cx.session.get(Code::GET_CONSUME_STATS, fields).await?;
-    let groups = response.decode(Diagnosis::decode)?.groups;
-    let mut findings = groups.iter().flat_map(|group| &group.findings);
-    let is_reported = findings.any(|finding| finding.kind == "group-unordered");
-    cx.check("the presence of group-unordered", is_reported, expected)
-}
-
-async fn check_namespace_finding(cx: &Context<'_>) -> Step {
-    let table = cx.session.get(Code::GET_BROKER_RUNTIME_INFO, json!({})).await?.at("/table")?;
-    let field = |index: usize, name: &str| table[format!("finding.{index}.{name}")].as_str();
-    let mut findings = (0..).map_while(|index| field(index, "kind").zip(field(index, "detail")));
-    let name = format!("{:?}", cx.session.name);
-    let is_reported =
-        findings.any(|(kind, detail)| kind == "namespace-ignored" && detail.contains(&name));
-    cx.check("the presence of namespace-ignored", is_reported, true)
+    let namespace = format!("{:?}", session.name);
+    session.has_broker_finding("namespace-ignored", ("detail", &namespace), true).await
 }

@@ -107,7 +107,10 @@ async fn check_consumer(cx: &Context<'_>, endpoint: &Endpoint<'_>, is_fifo: bool
     let own =
         Settings { client_type: Some(ClientType::Push.into()), subscription, ..Default::default() };
     let (settings, _stream) = endpoint.telemetry(own).await?;
-    cx.check("FIFO order", settings.subscription.and_then(|it| it.fifo), Some(is_fifo))?;
+    let subscription = settings.subscription.unwrap_or_default();
+    cx.check("FIFO order", subscription.fifo, Some(is_fifo))?;
+    let batch_size = if is_fifo { 32 } else { 128 };
+    cx.check("the size of a batch", subscription.receive_batch_size, Some(batch_size))?;
     let backoff = settings.backoff.unwrap_or_default();
     cx.check("the number of attempts", backoff.max_attempts, 4)?;
     let delays = backoff.customized.unwrap_or_default().next;

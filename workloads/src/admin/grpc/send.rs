@@ -1,7 +1,10 @@
 //! The procedure that verifies queue selection, message properties and invalid calls over gRPC.
 
-use grpc::proto::{Code, Message, Method, Resource, SendMessageRequest, SystemProperties, Time};
-use hotfire_client::GroupChange;
+use grpc::proto::{
+    AckEntry, AckMessageRequest, Code, Message, Method, Resource, SendMessageRequest,
+    SystemProperties, Time,
+};
+use hotfire_client::{Credentials, GroupChange};
 use protocol::RequestCode;
 use runtime::sometimes;
 use serde_json::json;
@@ -55,7 +58,30 @@ pub(crate) async fn send_messages(cx: &Context<'_>) -> Step {
     let bodies = |all: &[Message]| Vec::from_iter(all.iter().map(|it| it.body.clone()));
     cx.check("the assigned queue", bodies(&received), bodies(&messages[..3]))?;
     sometimes!("admin: a message group was received from its queue");
+    for message in &received {
+        let digest = message.system.as_ref().and_then(|system| system.digest.as_ref());
+        let expected = format!("{:X}", crc32fast::hash(&message.body));
+        cx.check("the digest", digest.map(|digest| &digest.checksum), Some(&expected))?;
+    }
+    let handle = received[0].system.clone().and_then(|system| system.receipt_handle);
+    reject_foreign_ack(cx, handle.unwrap_or_default()).await?;
     cx.check("the first message", &as_sent(received.remove(0)), &messages[0])
+}
+
+/// Checks that an account without permissions cannot use the receipt handle of another account.
+async fn reject_foreign_ack(cx: &Context<'_>, receipt_handle: String) -> Step {
+    let (session, name) = (cx.session, &cx.session.name);
+    if session.stage.credentials.is_none() {
+        return Ok(());
+    }
+    let account = Credentials { access_key: name.clone(), secret_key: "seventh-secret".to_owned() };
+    let fields = json!({ "accessKey": name, "secretKey": account.secret_key });
+    session.get(RequestCode::UPDATE_AND_CREATE_ACL_CONFIG, fields).await?;
+    let other = Endpoint::connect_as(cx, &session.address, "other", Some(&account)).await?;
+    let entries = vec![AckEntry { message_id: String::new(), receipt_handle }];
+    let ack = AckMessageRequest { group: other.name(), topic: other.name(), entries };
+    other.expect(Method::AckMessage, &ack, Code::FORBIDDEN).await?;
+    session.get(RequestCode::DELETE_ACL_CONFIG, json!({ "accessKey": name })).await.map(drop)
 }
 
 /// Removes the properties that the server adds.

@@ -1,6 +1,6 @@
 //! The procedure that runs `hotfire dlq retry`, `dlq resend` and `group reset` for a POP group.
 
-use hotfire_client::{GroupChange, ResetTo};
+use hotfire_client::{DeadLetter, GroupChange, ResetTo};
 use protocol::RequestCode as Code;
 use runtime::sometimes;
 use serde_json::json;
@@ -34,6 +34,7 @@ pub(crate) async fn redrive(cx: &Context<'_>) -> Step {
             return Err(error.into());
         }
     }
+    check_marks(cx, &dead, ["retried", "retried"]).await?;
     let retries = json!({ "topic": message::topic::pop_retry(name, name) });
     session.query(Code::GET_MAX_OFFSET, retries).await?.has_field("offset", 2)?;
     cx.check("the lag after a retry", cx.lag().await?, 2)?;
@@ -58,5 +59,19 @@ pub(crate) async fn redrive(cx: &Context<'_>) -> Step {
     let mut resent = cx.read(name, 2).await?;
     resent.dedup();
     sometimes!("admin: the dead letters of a POP group were retried and resent");
-    cx.check("the topic after a resend", resent, ["a", "c"])
+    cx.check("the topic after a resend", resent, ["a", "c"])?;
+
+    let mut corrupt = dead[1].clone();
+    corrupt.message.sys_flag = corrupt.message.sys_flag.with_zlib();
+    let failed = cx.client.resend(&[corrupt]).await;
+    cx.check("the number of resent messages with a corrupt body", failed.sent, 0)?;
+    check_marks(cx, &dead, ["resent", "retried"]).await
+}
+
+/// Checks the statuses that `hotfire dlq list` prints, if the broker records them.
+async fn check_marks(cx: &Context<'_>, dead: &[DeadLetter], expected: [&str; 2]) -> Step {
+    for marks in cx.client.dead_letter_marks(dead).await?.values() {
+        cx.check("the list of marks", [marks.status(0), marks.status(1)], expected)?;
+    }
+    Ok(())
 }

@@ -7,15 +7,18 @@ use hotfire_client::{Client, Message};
 use invariants::disk::{DiskImage, LogScan};
 use serde_json::{Value, json};
 use sim::{Bucket, Node};
-use sim_capsule::BUCKET;
+use sim_capsule::{BUCKET, Feature};
 
 use super::cluster::{Staging, without_replication};
+use super::edited_tables::EditedTables;
+use super::restore::TOPIC_PREFIX;
+use crate::seed::expiry::clocks_hold;
 use crate::seed::operator::{Attempt, Operator, Step};
 
 pub(crate) const CLAIM: (&str, &str) = (
     "COPY",
     "A copy whose configuration has no address of its original never contacts that cluster, and is \
-     never contacted by it.",
+     never contacted by it. An edit of its topics.json deletes no unconsumed message.",
 );
 
 const SAVED_SETTINGS: &str = "store/config/changedSettings.json";
@@ -42,6 +45,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let staging = Staging::new(control, "copy", originals.len());
     let mut configs = Vec::new();
     let mut log_end = 0;
+    let mut edited = None;
     for (original, machine) in originals.iter().zip(&staging.machines) {
         let mut config = operator.config(original).expect("the precondition requires it");
         if original == node || layout == Layout::AllReplicas {
@@ -49,6 +53,13 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
             log_end = log_end.max(LogScan::of(&files).end);
             if rng.chance(0.3) {
                 save_name_servers(&mut files, &config.namesrv);
+            }
+            // With a bucket or a retention of their own, topics expire without the edit.
+            let plan = operator.plan;
+            let may_expire = plan.tier.is_some() || plan.has(Feature::TopicRetention);
+            if layout == Layout::Single && !may_expire && rng.chance(0.7) {
+                let topics = plan.topics().into_iter().filter(|it| it.starts_with(TOPIC_PREFIX));
+                edited = EditedTables::edit(&mut files, topics.collect());
             }
             staging.copy_files(machine, &files);
             if is_snapshot {
@@ -60,12 +71,16 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         }
         configs.push(staging.relocate(machine, config));
     }
-    operator.sleep(Duration::from_millis(rng.below(8_000))).await;
+    operator.sleep(Duration::from_millis(1_500 + rng.below(6_500))).await;
     let kind = if is_snapshot { "a disk snapshot" } else { "a file copy" };
     let details = format!("{kind} ({layout:?}) starts on {}", staging.machines[0]);
     operator.report(node, "copied_store", &details);
     runtime::sync::race(supervise(operator, log_end), operate(operator, &staging, &configs)).await;
     operator.log(&staging.machines[0], "is switched off with its cluster");
+    // A message from a fast clock is not older than the retention when the broker evaluates the edit.
+    if let Some(edited) = edited.filter(|_| clocks_hold(&operator.director())) {
+        edited.check(&control.disk_image(&staging.machines[0]).cache)?;
+    }
     check_isolation(operator, &staging.machines)
 }
 

@@ -5,6 +5,7 @@
 
 pub(super) mod cluster;
 pub(super) mod copy;
+mod edited_tables;
 pub(super) mod join;
 pub(super) mod restore;
 pub(super) mod rocketmq;

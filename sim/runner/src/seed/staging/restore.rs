@@ -16,6 +16,7 @@ use sim::Node;
 use sim::fault::wiped_disk;
 
 use super::cluster::{Staging, without_replication};
+use crate::seed::expiry::clocks_hold;
 use crate::seed::mistakes::Misuse;
 use crate::seed::operator::{Attempt, Operator, Step};
 use crate::seed::restored::{Restore, RestoredStore, ServedQueue};
@@ -34,6 +35,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const ATTEMPTS: u32 = 5;
 /// The approximate number of times that a restore waits for its disk or the bucket.
 const WAITS_MAX: u64 = 600;
+/// The longest time that a drill with `--until` goes back, in ms.
+const REWIND_MS_MAX: u64 = 10_000;
 /// A mistaken `fileReservedTime`, in ms. The retention in the log must prevail.
 const SHORT_RETENTION_MS: u64 = 1_000;
 
@@ -41,10 +44,13 @@ const SHORT_RETENTION_MS: u64 = 1_000;
 pub(crate) async fn drill(operator: &Operator<'_>) -> Step {
     let config = operator.config(&operator.node).expect("the precondition requires it");
     for _ in 0..ATTEMPTS {
-        let report = status(operator).await;
+        let report = status(operator).await.map(|(_, report)| report);
         if let Some(report) = report.filter(|report| report.backed_up_to.is_some()) {
             operator.report(&operator.node, "restore_drill", "its backup is restored elsewhere");
-            let restore = restore(operator, config, report, false).await?;
+            let mut options = RestoreOptions::default();
+            let until_ms = operator.control.now_true_ms() - operator.rng.below(REWIND_MS_MAX);
+            options.until_ms = operator.rng.chance(0.4).then_some(until_ms);
+            let restore = restore(operator, config, report, options).await?;
             operator.director().drills.extend(restore);
             break;
         }
@@ -53,8 +59,8 @@ pub(crate) async fn drill(operator: &Operator<'_>) -> Step {
     Ok(())
 }
 
-/// Returns the status of the target's replica that reports the longest backup.
-pub(crate) async fn status(operator: &Operator<'_>) -> Option<TierReport> {
+/// Returns the target's replica that reports the longest backup, and its report.
+pub(crate) async fn status(operator: &Operator<'_>) -> Option<(BrokerConfig, TierReport)> {
     let mut reports = Vec::new();
     // A name server can stay partitioned from the brokers, so query every replica.
     for replica in operator.replicas(&operator.node) {
@@ -65,9 +71,34 @@ pub(crate) async fn status(operator: &Operator<'_>) -> Option<TierReport> {
                 Box::pin(async move { Ok(client.admin().tier_status(&address, false).await?) })
             })
             .await;
-        reports.extend(report);
+        reports.extend(report.map(|report| (config, report)));
     }
-    reports.into_iter().max_by_key(|report| report.backed_up_to)
+    reports.into_iter().max_by_key(|(_, report)| report.backed_up_to)
+}
+
+/// Checks that a restore without a store id selects the store in `report`, or offers it as a choice.
+/// The restore is for a time before every backup, so it fails either way.
+pub(crate) async fn check_selection(
+    operator: &Operator<'_>,
+    original: BrokerConfig,
+    report: &TierReport,
+) -> Step {
+    let mut restorer = Restorer::new(operator, original, RestoreOptions::default());
+    restorer.options.until_ms = Some(0);
+    let results = Results::default();
+    operator.run_on(&restorer.machine, restorer.command(restorer.config.clone(), &results)).await?;
+    let store_id = report.store_id.as_deref().unwrap_or_default();
+    let result = results.lock().pop().expect("the command has completed");
+    match result {
+        Err(RestoreError::TooEarly { store, .. }) if store.to_string() == store_id => Ok(()),
+        Err(RestoreError::StoreIdRequired { choices, .. })
+            if choices.iter().any(|choice| choice.starts_with(store_id)) =>
+        {
+            runtime::sometimes!("runner: a restore required a store id");
+            Ok(())
+        }
+        other => Err(format!("a restore that should select {store_id} returned {other:?}")),
+    }
 }
 
 /// Restores the backup in `report`, and runs a broker on it for the duration of the action. Returns
@@ -76,26 +107,21 @@ pub(crate) async fn restore(
     operator: &Operator<'_>,
     original: BrokerConfig,
     report: TierReport,
-    takes_over: bool,
+    mut options: RestoreOptions,
 ) -> Step<Option<Restore>> {
-    let staging = Staging::new(&operator.control, "restored", 1);
-    let machine = staging.machines[0].clone();
-    let mut config = staging.relocate(&machine, without_replication(original));
-    if operator.rng.chance(0.4) {
-        operator.log(&machine, "has a shorter fileReservedTime than its backup");
-        config.properties.retain(|(key, _)| key != "tierLocalTime");
-        config.store.retention.reserved_ms = SHORT_RETENTION_MS;
-    }
-    let mut options = RestoreOptions::default();
     options.store_id = report.store_id.as_ref().and_then(|id| id.parse().ok());
-    options.take_over = takes_over;
-    operator.bucket.iter().for_each(|bucket| bucket.keep_consistent_for(&machine));
-    let restorer = Restorer { operator, staging, machine, config, options };
-    let result = restorer.run(report.backed_up_to.unwrap_or(0)).await;
-    if !takes_over {
+    let mut restorer = Restorer::new(operator, original, options);
+    if operator.rng.chance(0.4) {
+        operator.log(&restorer.machine, "has a shorter fileReservedTime than its backup");
+        restorer.config.properties.retain(|(key, _)| key != "tierLocalTime");
+        restorer.config.store.retention.reserved_ms = SHORT_RETENTION_MS;
+    }
+    let required_end = report.backed_up_to.filter(|_| options.until_ms.is_none());
+    let result = restorer.run(required_end.unwrap_or(0)).await;
+    if !options.take_over {
         restorer.check_harmless()?;
     }
-    Ok(result.transpose().map(|result| Restore { report, result }))
+    Ok(result.transpose().map(|result| Restore { report, until_ms: options.until_ms, result }))
 }
 
 /// The results of the commands that have completed on a machine.
@@ -109,7 +135,15 @@ struct Restorer<'a, 'run> {
     options: RestoreOptions,
 }
 
-impl Restorer<'_, '_> {
+impl<'a, 'run> Restorer<'a, 'run> {
+    fn new(operator: &'a Operator<'run>, original: BrokerConfig, options: RestoreOptions) -> Self {
+        let staging = Staging::new(&operator.control, "restored", 1);
+        let machine = staging.machines[0].clone();
+        let config = staging.relocate(&machine, without_replication(original));
+        operator.bucket.iter().for_each(|bucket| bucket.keep_consistent_for(&machine));
+        Self { operator, staging, machine, config, options }
+    }
+
     async fn run(&self, backed_up_to: u64) -> Step<Option<RestoredStore>> {
         let Self { operator, machine, .. } = self;
         let mut store = None;
@@ -144,7 +178,7 @@ impl Restorer<'_, '_> {
         wiped_disk::wipe(control, machine);
         control.restart(machine);
         let results = Results::default();
-        let began = control.elapsed();
+        let (began, began_ms) = (control.elapsed(), control.now_true_ms());
         operator.run_on(machine, self.command(self.config.clone(), &results)).await?;
         // The leader may delete the chunks of a head that was replaced during a slow restore.
         let delay_ms = operator.plan.tier.as_ref().map_or(0, |tier| tier.delete_delay_ms);
@@ -156,7 +190,25 @@ impl Restorer<'_, '_> {
         };
         let is_outage = matches!(&error, RestoreError::Bucket(cause) if !cause.is_not_found());
         operator.log(machine, &format!("failed to restore: {error}"));
-        if is_slow || is_outage { Ok(None) } else { Err(error.to_string()) }
+        let is_expected = is_slow || is_outage || self.is_past_unavailable(&error, began_ms);
+        if is_expected { Ok(None) } else { Err(error.to_string()) }
+    }
+
+    /// Returns true if a restore to an earlier time, which began at `began_ms`, may fail with `error`.
+    fn is_past_unavailable(&self, error: &RestoreError, began_ms: u64) -> bool {
+        let (Some(until_ms), Some(bucket)) = (self.options.until_ms, &self.operator.bucket) else {
+            return false;
+        };
+        let changes = bucket.changes();
+        // The deletion of a replaced head and its chunks can be due at any time.
+        if changes.iter().any(|change| change.after.is_none() && change.at_ms >= began_ms) {
+            return true;
+        }
+        let RestoreError::TooEarly { store, .. } = error else { return false };
+        let heads = format!("/{store}/heads/");
+        let first_head = bucket.objects().into_keys().find(|key| key.contains(&heads));
+        let mut uploads = changes.iter().filter(|change| Some(&change.key) == first_head.as_ref());
+        !clocks_hold(&self.operator.director()) || uploads.any(|upload| upload.at_ms >= until_ms)
     }
 
     /// Misuses the command or gives it a wrong setting, and starts the broker with the correct
@@ -218,6 +270,7 @@ impl Restorer<'_, '_> {
         let records = self.log().records;
         self.start_broker().await?;
         Ok(RestoredStore {
+            store_id: restored.store_id.to_string(),
             range: restored.log_start..restored.log_end,
             records,
             queues: BTreeMap::new(),

@@ -3,17 +3,19 @@
 //! The reference model checks the reads of a tiered queue like any others. It knows nothing of the
 //! bucket's faults, so they excuse nothing.
 
+mod commands;
 mod objects;
 mod restore;
 
 use std::time::Duration;
 
-use broker::BrokerConfig;
+use broker::{BrokerConfig, RestoreOptions};
 use protocol::body::TierReport;
 use sim::{Bucket, BucketFault, Control};
 use sim_capsule::{BUCKET, Feature, Plan, Strike, TierPlan};
 use workloads::scenario::NemesisKind;
 
+use self::commands::Commands;
 use self::objects::POLL_INTERVAL;
 use super::config::CREDENTIALS_FILE;
 use super::director::Director;
@@ -123,35 +125,54 @@ impl Tier {
             strike.place = place;
             let operator = Operator::new(director.clone(), plan, Some(self.bucket.clone()), strike);
             let log = CompleteLog::of(&mut operator.director(), broker.name())?;
-            let report = match self.await_convergence(&operator, &log).await {
-                Ok(report) => report,
-                Err(details) => return Some(violation(CONVERGES, details)),
-            };
-            // A reproducer of an earlier version lists no features.
-            if (plan.has(Feature::Restores) || plan.features.is_empty())
-                && let Err(details) = self.check_restores(&operator, report).await
-            {
-                return Some(violation(staging::restore::CLAIM, details));
+            if let Err(broken) = self.check_broker(&operator, &log).await {
+                return Some(broken);
             }
         }
         None
     }
 
-    /// Waits until the backup contains `log` and no unused object, and returns the leader's report.
+    async fn check_broker(
+        &self,
+        operator: &Operator<'_>,
+        log: &CompleteLog,
+    ) -> Result<(), BrokenInvariant> {
+        let converged = self.await_convergence(operator, log).await;
+        let (leader, report) = converged.map_err(|details| violation(CONVERGES, details))?;
+        let commands = Commands { operator, bucket: &self.bucket, leader: leader.clone() };
+        let of_commands = |details| violation(commands::CLAIM, details);
+        commands.verify().await.map_err(of_commands)?;
+        commands.read_backup_end(&leader.listen, report.backed_up_to).await.map_err(of_commands)?;
+        // A reproducer of an earlier version lists no features.
+        if !operator.plan.has(Feature::Restores) && !operator.plan.features.is_empty() {
+            return Ok(());
+        }
+        let restored = self.check_restores(operator, leader, report).await;
+        let store_id = restored.map_err(|details| violation(staging::restore::CLAIM, details))?;
+        if self.plan.takes_over {
+            return Ok(());
+        }
+        commands.delete_history(&store_id).await.map_err(of_commands)
+    }
+
+    /// Waits until the backup contains `log` and no unused object, and returns the leader and its report.
     async fn await_convergence(
         &self,
         operator: &Operator<'_>,
         log: &CompleteLog,
-    ) -> Step<TierReport> {
+    ) -> Step<(BrokerConfig, TierReport)> {
         let deadline = self.control.elapsed() + CATCH_UP_MAX;
         let mut end = None;
         loop {
             match staging::restore::status(operator).await {
-                Some(report) if report.backed_up_to >= Some(*end.get_or_insert(report.log_end)) => {
+                Some((leader, report))
+                    if report.backed_up_to >= Some(*end.get_or_insert(report.log_end)) =>
+                {
                     objects::await_cleanup(&self.control, &self.bucket, &self.plan, log).await?;
-                    return Ok(report);
+                    return Ok((leader, report));
                 }
-                report if self.control.elapsed() >= deadline => {
+                status if self.control.elapsed() >= deadline => {
+                    let report = status.map(|(_, report)| report);
                     return Err(format!("the backup did not reach offset {end:?}: {report:?}"));
                 }
                 _ => self.control.sleep(POLL_INTERVAL).await,
@@ -160,22 +181,29 @@ impl Tier {
     }
 
     /// Restores the final backup, and compares it and the drills with the committed log. Only this
-    /// restore may take over, because a takeover fences the original.
-    async fn check_restores(&self, operator: &Operator<'_>, report: TierReport) -> Step {
-        let replicas = operator.replicas(&operator.node);
-        let config = replicas.iter().find_map(|replica| operator.config(replica));
-        let config = config.expect("a replica has reported the backup");
+    /// restore may take over, because a takeover fences the original. Returns the new store id.
+    async fn check_restores(
+        &self,
+        operator: &Operator<'_>,
+        config: BrokerConfig,
+        report: TierReport,
+    ) -> Step<String> {
         let name = config.name.clone();
         let retention_ms = config.store.retention.reserved_ms;
-        let last =
-            staging::restore::restore(operator, config, report, self.plan.takes_over).await?;
+        staging::restore::check_selection(operator, config.clone(), &report).await?;
+        let mut options = RestoreOptions::default();
+        options.take_over = self.plan.takes_over;
+        let last = staging::restore::restore(operator, config, report, options).await?;
         let last = last.ok_or("the restore failed without a fault")?;
+        let store_id = last.result.as_ref()?.store_id.clone();
         // A decommissioned broker does not register, so a client cannot read it.
         let is_retired = operator.director().observer.watch().history().is_decommissioned(&name);
         if let Some(error) = last.result.as_ref()?.read_error.as_ref().filter(|_| !is_retired) {
             return Err(format!("failed to read the restored {name}: {error}"));
         }
-        let Some(log) = CompleteLog::of(&mut operator.director(), &name) else { return Ok(()) };
+        let Some(log) = CompleteLog::of(&mut operator.director(), &name) else {
+            return Ok(store_id);
+        };
         let mut drills = Vec::from_iter(
             operator.director().drills.extract_if(.., |drill| drill.report.broker == name),
         );
@@ -185,6 +213,6 @@ impl Tier {
             restore::check(operator, drill, &log, retention_ms)
                 .map_err(|cause| format!("in a drill: {cause}"))?;
         }
-        restore::check(operator, &last, &log, retention_ms)
+        restore::check(operator, &last, &log, retention_ms).map(|()| store_id)
     }
 }

@@ -80,6 +80,14 @@ fn references(log: &CompleteLog) -> BTreeMap<String, Reference> {
     all
 }
 
+/// Returns the keys of the stored indexes and packs that `log` references at its end.
+pub(super) fn referenced(bucket: &Bucket, log: &CompleteLog) -> Vec<String> {
+    let references = references(log);
+    let is_used =
+        |key: &String| references.get(relative(key)).is_some_and(|it| it.ended_ms.is_none());
+    bucket.objects().into_keys().filter(is_used).collect()
+}
+
 /// Checks that no key was written twice with different bytes.
 pub(super) fn check_immutable(bucket: &Bucket) -> Result<(), String> {
     let mut first = BTreeMap::new();

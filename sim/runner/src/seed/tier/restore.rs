@@ -33,10 +33,18 @@ pub(super) fn check(
 ) -> Step {
     let store = restore.result.as_ref()?;
     let reported = restore.report.backed_up_to.unwrap_or(0);
-    if store.range.end < reported {
+    let director = operator.director();
+    let mut records = log.records.iter().map(|(_, record)| record);
+    let is_later =
+        |record: &&Record| restore.until_ms.is_some_and(|ms| record.store_timestamp > ms);
+    let first_later = records.find(is_later).map_or(u64::MAX, |record| record.address);
+    if store.range.end < reported.min(first_later) {
         return Err(format!("the log is {:?}, but the backup reached {reported}", store.range));
     }
-    let director = operator.director();
+    runtime::sometimes!("runner: a restore ended at a point in time", first_later < reported);
+    if store.range.end > first_later && clocks_hold(&director) {
+        return Err(format!("the log is {:?}, but {first_later} follows the time", store.range));
+    }
     let faults = director.observer.watch().ledger().entries();
     let log = log.until(store.range.end);
     check_log(store, &log, faults.iter().any(|entry| entry.fault.is_log_damage()))?;
