@@ -195,7 +195,7 @@ impl<'a> Log<'a> {
         detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
     }
 
-    /// Returns the log offsets at which logs with messages have left `path`: those of detached replicas,
+    /// Returns the log offsets at which other logs have left `path`: those of detached replicas,
     /// and those of a pair's masters whose epoch is later than the one that `path` continues.
     pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {
         let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
@@ -205,8 +205,9 @@ impl<'a> Log<'a> {
             let is_undone = |rival: &&Written| {
                 self.broker.replication != Replication::Raft
                     && rival.record.address == written.record.address
-                    && self.epoch_start_ms(rival) < self.epoch_start_ms(written)
-                    && self.has_message_from(written)
+                    && self.may_have_later_epoch(written, rival)
+                    // A slave cannot rule out that its master stored a message later.
+                    && (written.copies.len() > 1 || self.has_message_from(written))
             };
             !is_on_path(written.index)
                 && written.parent.is_none_or(is_on_path)
@@ -215,13 +216,17 @@ impl<'a> Log<'a> {
         self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
     }
 
-    /// Returns the true time of the startup or promotion that began the epoch of a record, in ms.
-    fn epoch_start_ms(&self, written: &Written) -> Option<u64> {
-        let node = &self.broker.copies[written.copies[0].replica].node;
-        let starts = [Fault::Started, Fault::RoleChanged];
-        let entries = self.ledger.of(node).filter(|entry| starts.contains(&entry.fault));
-        let times = entries.map(|entry| entry.at_ms);
-        times.filter(|at_ms| *at_ms <= written.at_ms() + ROLE_REPORT_MS).last()
+    /// Returns true if the promotion or the startup of the writer of `written` followed that of `rival`.
+    /// The fault log shows some promotions only as a startup.
+    fn may_have_later_epoch(&self, written: &Written, rival: &Written) -> bool {
+        let latest_ms = |record: &Written, faults: &[Fault]| {
+            let node = &self.broker.copies[record.copies[0].replica].node;
+            let entries = self.ledger.of(node).filter(|entry| faults.contains(&entry.fault));
+            let times = entries.map(|entry| entry.at_ms);
+            times.filter(|at_ms| *at_ms <= record.at_ms() + ROLE_REPORT_MS).last()
+        };
+        let is_later = |faults: &[Fault]| latest_ms(written, faults) > latest_ms(rival, faults);
+        is_later(&[Fault::RoleChanged]) || is_later(&[Fault::RoleChanged, Fault::Started])
     }
 
     /// Returns true if `first` or a record that continues it is a message.
