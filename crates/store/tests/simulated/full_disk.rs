@@ -44,3 +44,21 @@ fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
         assert_eq!(read_all(&store, &queue).await.len() as u64, taken + 1);
     });
 }
+
+/// The burst ends long before the next periodic check, and retention needs space for a checkpoint.
+#[test]
+fn burst_is_rejected_before_it_fills_the_disk() {
+    const CAPACITY: u64 = 4 << 20;
+    let world = World::new(2);
+    let node = world.node("broker");
+    fault::full_disk::capacity(&world, &node, CAPACITY);
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
+        let queue = store.queue("Orders", 0);
+        while append(&store, &queue, &[1; 20_000]).await.is_ok() {
+            world.sleep(Duration::from_millis(5)).await;
+        }
+        let available = world.runtime(&node).disk.space().unwrap().available;
+        assert!((CAPACITY / 20..CAPACITY / 5).contains(&available), "{available} bytes are free");
+    });
+}
