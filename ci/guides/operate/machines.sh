@@ -47,10 +47,10 @@ kill_group
 
 start_group
 hotfire topic create Audit --queues 1 --retention 30d
-hotfire broker join broker-b --yes >/dev/null
-# The new store rejects sends if the retired store has uploaded a backup.
-send_entry() { hotfire produce -t Audit --queue broker-b:0 entry || { hotfire tier new-history broker-b --yes; false; }; }
-retry 120 send_entry
+# The new store rejects a join and sends if the retired store has uploaded a backup.
+or_new_history() { "$@" || { hotfire tier new-history broker-b --yes; false; }; }
+retry 120 or_new_history hotfire broker join broker-b --yes
+retry 120 or_new_history hotfire produce -t Audit --queue broker-b:0 entry
 run 'hotfire topic update Audit'
 await_output --drop-history hotfire broker decommission broker-b --dry-run
 replace --drop-history '--drop-history --yes' # A terminal would prompt.

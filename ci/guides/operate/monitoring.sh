@@ -4,6 +4,7 @@ require curl
 export no_proxy='*'
 replace 10.20.30.1 "${hosts[0]}"
 replace 127.0.0.11 "${hosts[0]}"
+replace 10.20.30.3 "${hosts[2]}"
 
 await 'hotfire replica status'
 await 'curl -s http://10.20.30.1:5557/readyz'
@@ -16,4 +17,4 @@ mv "$node/renewed.pem" "$node/node.pem"
 await 'curl -s http://127.0.0.11:8082/metrics'
 
 kill_node "${hosts[2]}"
-await 'hotfire cluster check' 1
+terminal=1 await 'hotfire cluster check' 1

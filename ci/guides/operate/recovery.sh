@@ -56,7 +56,7 @@ await_output slave hotfire cluster
 run 'hotfire replica promote'
 
 start_master
-await 'hotfire cluster check'
+terminal=1 await 'hotfire cluster check'
 replace set-aside/2027-01-01T111450.288Z-558 "$(grep -o 'set-aside/[^`]*' <<<"$output")"
 cd "$SCRATCH/master"
 run 'hotfire store resend'
