@@ -25,6 +25,8 @@ pub fn violations(workspace: &Workspace, lock_file: &str) -> Vec<String> {
         let name = package["name"].as_str().expect("a package has a name");
         graph.entry(name).or_default().extend(names);
     }
+    // The lock file covers every target, and Cargo builds this package only for WebAssembly.
+    graph.remove("js-sys");
     for package in &workspace.packages {
         graph.insert(&package.name, package.dependencies.keys().map(String::as_str).collect());
     }

@@ -129,7 +129,7 @@ impl Document {
 /// Describes the first tab or non-ASCII space in the indentation, in a key or directly after a key.
 fn find_invisible_character(text: &[u8]) -> Option<String> {
     let decode = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = text.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
+        let units: Vec<u16> = text.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)
     };
     let text = match text {

@@ -270,7 +270,7 @@ impl Client {
     pub(crate) fn subscription_version(&self) -> i64 {
         let now = i64::try_from(self.0.clock.now_ms()).unwrap_or(i64::MAX);
         let above = |last: i64| Some(now.max(last + 1));
-        let last = self.0.subscribed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, above);
+        let last = self.0.subscribed.try_update(Ordering::Relaxed, Ordering::Relaxed, above);
         now.max(last.unwrap_or(0) + 1)
     }
 

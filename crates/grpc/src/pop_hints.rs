@@ -36,11 +36,11 @@ impl PopHints {
     /// Records a small response, after which the consumer's next receive probably has to wait.
     pub(crate) fn add_skip(&self) {
         let add = |count| (count < SKIPS_MAX).then_some(count + 1);
-        let _ = self.skips.fetch_update(Relaxed, Relaxed, add);
+        let _ = self.skips.try_update(Relaxed, Relaxed, add);
     }
 
     /// Returns true if a receive may start with a waiting pop.
     pub(crate) fn take_skip(&self) -> bool {
-        self.skips.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok()
+        self.skips.try_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok()
     }
 }

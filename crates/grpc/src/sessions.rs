@@ -93,7 +93,7 @@ impl Telemetry {
             return None;
         }
         let add = |len| (len < QUEUED_LEN_MAX).then(|| len + command.len());
-        self.queued_len.fetch_update(Relaxed, Relaxed, add).ok()?;
+        self.queued_len.try_update(Relaxed, Relaxed, add).ok()?;
         self.commands.send(budget::attach(command, charge)).ok()
     }
 

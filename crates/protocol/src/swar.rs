@@ -23,7 +23,7 @@ pub(crate) fn string_stop(bytes: &[u8]) -> Option<Stop> {
         let hits = stops(word);
         if hits != 0 {
             // Mask off the first match and all later bytes, to check only the bytes before it.
-            let before = word & ((hits & hits.wrapping_neg()) - 1);
+            let before = word & (hits.isolate_lowest_one() - 1);
             let is_ascii = (highs | before) & HIGHS == 0;
             return Some(Stop { at: at * 8 + hits.trailing_zeros() as usize / 8, is_ascii });
         }

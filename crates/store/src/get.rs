@@ -421,8 +421,8 @@ impl<'a> Batch<'a> {
     /// after the last scanned entry.
     async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, ScanError> {
         let queue = self.request.queue.queue();
-        for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
-            let entry = bytes.first_chunk().and_then(Entry::decode);
+        for bytes in entries.as_chunks().0 {
+            let entry = Entry::decode(bytes);
             let lost = entry.is_some_and(|entry| entry.is_filler());
             if lost || self.log.quarantine.is_corrupt_entry(queue, next) {
                 if !self.skip(0..u64::MAX) {

@@ -340,7 +340,7 @@ pub(crate) fn decode_queues(
 
 /// Returns the entry at `index` of a block page, or `None` if there is no valid entry.
 pub(crate) fn decode_block(page: &[u8], index: usize) -> Option<Block> {
-    let mut input = Input(page.chunks_exact(BLOCK_LEN).nth(index)?);
+    let mut input = Input(page.as_chunks::<BLOCK_LEN>().0.get(index)?);
     let (offsets, times) = (input.u64()?..input.u64()?, (input.u64()?, input.u64()?));
     let (pack, at, len, crc) = (input.u32()?, input.u32()?, input.u32()?, input.u32()?);
     let tags = match input.array()? {

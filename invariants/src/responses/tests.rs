@@ -397,7 +397,8 @@ fn a_decommission_leaves_no_unconsumed_or_delayed_message() {
     });
     detects("K3", sync, |run, has_bug| {
         let mut log = DelayedLog::default();
-        let made_of = Some(log.put(Put::timer(0, 9, 7))).filter(|_| !has_bug);
+        let timer = log.put(Put::timer(0, 9, 7));
+        let made_of = (!has_bug).then_some(timer);
         log.put(Put { made_of, ..Put::plain(0, 9) });
         operate(run, ClusterOp::Decommissioned("b".into()));
         run.quiet(&[log.disk()]);

@@ -32,7 +32,7 @@ fn a_power_failure_leaves_a_complete_version_and_the_previous_backup() {
                 let done = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(written));
                 let (note, from) = (done.clone(), begun);
                 world.spawn_on(&node, async move {
-                    for next in from + 1.. {
+                    for next in from + 1..u64::MAX {
                         let text = format!("{next} {}", "x".repeat(9_000));
                         let replaced = disk.replace_keeping(MAIN, KEPT, text.as_bytes()).await;
                         replaced.expect("the disk has space");

@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use super::entry::Entry;
 use super::queue::Queue;
-use crate::layout::ENTRY_LEN;
 use crate::segment_set::FileError;
 
 /// The longest run of filler entries that is treated as a gap inside a queue. A longer run is
@@ -156,8 +155,8 @@ impl Queue {
             if entries.is_empty() {
                 return Ok(None);
             }
-            for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
-                let entry = bytes.first_chunk().and_then(Entry::decode);
+            for bytes in entries.as_chunks().0 {
+                let entry = Entry::decode(bytes);
                 let entry = entry.filter(|entry| !entry.is_filler());
                 if entry.is_some_and(|entry| entry.physical >= min_physical) {
                     return Ok(Some(at));
@@ -199,8 +198,8 @@ impl Queue {
             if entries.is_empty() {
                 return Ok(None);
             }
-            for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
-                let entry = bytes.first_chunk().and_then(Entry::decode);
+            for bytes in entries.as_chunks().0 {
+                let entry = Entry::decode(bytes);
                 match entry.filter(|entry| !entry.is_filler()) {
                     Some(entry) => return Ok(Some((at, entry))),
                     None => at += 1,

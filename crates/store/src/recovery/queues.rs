@@ -436,8 +436,8 @@ async fn before_fillers(queue: &Queue, mut end: u64) -> io::Result<Option<u64>> 
     while let Some(file) = end.checked_sub(1).and_then(|last| queue.span(last)) {
         let from = file.first().max(end.saturating_sub(LAST_ENTRIES));
         let entries = queue.entries(from, end - from).await?;
-        let mut entries = entries.chunks_exact(ENTRY_LEN as usize);
-        if let Some(last) = entries.rposition(|entry| entry != filler) {
+        let (entries, _) = entries.as_chunks();
+        if let Some(last) = entries.iter().rposition(|entry| *entry != filler) {
             return Ok(Some(from + last as u64 + 1));
         }
         end = from;
@@ -459,8 +459,8 @@ async fn in_order(queue: &Queue, range: Range<u64>, checkpointed: u64) -> io::Re
     let from = first.max(end.saturating_sub(LAST_ENTRIES));
     let entries = queue.entries(from, end - from).await?;
     let (mut at, mut order) = (from, 0);
-    for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
-        let Some(entry) = bytes.first_chunk().and_then(Entry::decode) else { break };
+    for bytes in entries.as_chunks().0 {
+        let Some(entry) = Entry::decode(bytes) else { break };
         if !entry.is_filler() {
             if entry.physical < order || entry.end() > checkpointed {
                 break;

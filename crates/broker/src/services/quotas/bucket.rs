@@ -52,7 +52,7 @@ impl Bucket {
         let now = nanos(now);
         let charged = |at| charged(at, (amount, rate), now);
         let (Ok(before) | Err(before)) =
-            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(charged(at)));
+            self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(charged(at)));
         Duration::from_nanos(charged(before).saturating_sub(now))
     }
 
@@ -60,7 +60,7 @@ impl Bucket {
     pub(super) fn refund(&self, amount: u64, rate: u64) {
         let refunded = |at: u64| Some(at.saturating_sub(cost(amount, rate)));
         // The update cannot fail, because `refunded` always returns a value.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, refunded);
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, refunded);
     }
 
     /// Cancels the debt that would remain at `paid_at`.

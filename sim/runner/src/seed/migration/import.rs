@@ -120,7 +120,7 @@ async fn check_source(source: Disk, unacknowledged: u64) -> Step {
     let found = broker::check_contents(store.files(), store.log()).await;
     let found = found.map_err(failed("check the source"))?.map(|it| it.evidence);
     let expected = format!("{unacknowledged} unacknowledged by group workers in topic Jobs");
-    if found != Some(expected).filter(|_| unacknowledged > 0) {
+    if found != (unacknowledged > 0).then_some(expected) {
         return Err(format!("{unacknowledged} POP messages are unfinished, but found {found:?}"));
     }
     Ok(())
