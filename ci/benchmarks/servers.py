@@ -86,7 +86,7 @@ class Server:
         flush: str,
         version: str,
         more: Sequence[str] = (),
-        master: "Server | None" = None,
+        master: Server | None = None,
         flags: Sequence[str] = (),
         wrapper: Sequence[str] = (),
     ) -> None:

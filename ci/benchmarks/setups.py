@@ -46,7 +46,7 @@ class Setup:
     version: str
     running: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
-    def run(self, part: Callable[["Setup"], None]) -> None:
+    def run(self, part: Callable[[Setup], None]) -> None:
         self.directory.mkdir()
         self.running.callback(shutil.rmtree, self.directory, ignore_errors=True)
         with self.running:

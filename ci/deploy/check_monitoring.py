@@ -5,7 +5,6 @@ import re
 import unittest
 
 import yaml  # type: ignore[import-untyped]
-
 from manifests import HOTFIRE, ROOT, SCRATCH, run
 
 ALERTS = ROOT / "packaging/monitoring/alerts.yml"

@@ -77,7 +77,7 @@ class Server:
                 connection.request("GET", path)
                 response = connection.getresponse()
                 return response.read().decode() if response.status == 200 else None
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return None
 
     def wait_for(self, path: str) -> None:

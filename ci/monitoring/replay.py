@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 import yaml  # type: ignore[import-untyped]
-
 from benchmarks.servers import ROOT, Failed
 
 from .cluster import Scrape

@@ -20,13 +20,13 @@ runs:
         rustup default "$version"
         echo "CARGO_TARGET_DIR=$GITHUB_WORKSPACE/target" >>"$GITHUB_ENV"
     - uses: actions/setup-java@v4
-      with: { distribution: temurin, java-version: "17" }
+      with: { distribution: temurin, java-version: "25" }
     - uses: actions/setup-go@v5
-      with: { go-version: "1.22", cache: false }
+      with: { go-version: "1.27", cache: false }
     - uses: actions/setup-node@v4
-      with: { node-version: "20" }
+      with: { node-version: "26" }
     - uses: actions/setup-python@v5
-      with: { python-version: "3.11" }
+      with: { python-version-file: .python-version }
     - uses: mamba-org/setup-micromamba@v2
       with: { init-shell: none }
     # This cache keeps only the compiled dependencies, so no result of ci/full reaches another run.

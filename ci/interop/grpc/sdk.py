@@ -20,10 +20,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 Json = dict[str, Any]
-T = TypeVar("T")
 TIMEOUT = 120
 HOUR = 3600
 
@@ -32,7 +31,7 @@ class SdkError(Exception):
     """An error that the SDK returned to the application."""
 
 
-def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None]) -> T:
     """Polls `condition` until its result is true, and returns that result."""
     deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
@@ -60,7 +59,7 @@ class Sdk:
         self.process.wait()
 
     @contextmanager
-    def separate_process(self, purpose: str) -> Iterator["Sdk"]:
+    def separate_process(self, purpose: str) -> Iterator[Sdk]:
         """Runs another adapter of this SDK until the block ends."""
         sdk = Sdk(self.name, self._command, self._log.with_name(f"{purpose}.log"))
         try:

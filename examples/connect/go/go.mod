@@ -1,6 +1,6 @@
 module shop
 
-go 1.21
+go 1.27
 
 // Release 2.1.2 has no TLS.
 require github.com/apache/rocketmq-client-go/v2 v2.1.3-0.20251226070945-2173d070fd1b
