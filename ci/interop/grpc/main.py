@@ -78,8 +78,9 @@ def plan(sdks: list[Sdk], pattern: str) -> dict[str, Callable[[], None]]:
         )
         return int(os.environ["LEADER_PID"])
 
-    failover = Failover(len(group), leader_pid)
-    runs += [(failover.run, c) for c in group]
+    if group:
+        failover = Failover(len(group), leader_pid)
+        runs += [(failover.run, c) for c in group]
     tests: dict[str, Callable[[], None]] = {c.name: partial(run, c) for run, c in runs}
     tests["python-quick_start"] = partial(quick_start, os.environ["SINGLE"].split()[1])
     return {name: test for name, test in tests.items() if re.search(pattern, name)}

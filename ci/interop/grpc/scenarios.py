@@ -361,6 +361,9 @@ def two_brokers(c: Context) -> None:
 
 def configured_certificate(c: Context) -> None:
     c.create()
+    if c.sdk.name == "node":
+        # The SDK sends the endpoint's host as the TLS server name, and Node.js refuses an IP address there.
+        c = replace(c, endpoints=c.endpoints.replace("127.0.0.1", "localhost"))
     round_trip(c, tls=True, key="the-owner", secret="owner-secret")
 
 

@@ -103,11 +103,8 @@ public class Mqadmin {
         Path out = Paths.get(args[2]);
         Files.createDirectories(out);
         System.setProperty("rocketmq.namesrv.addr", namesrv);
-        // Intercept System.exit, which some commands call when they finish.
-        System.setSecurityManager(new SecurityManager() {
-            public void checkExit(int status) { throw new SecurityException("exit " + status); }
-            public void checkPermission(java.security.Permission permission) { }
-        });
+        // A command that calls System.exit must fail the run, because the later commands would be missing.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> Runtime.getRuntime().halt(1)));
         run(new String[] {"updateTopic", "-n", namesrv, "-c", "DefaultCluster", "-t", TOPIC, "-r", "4", "-w", "4"}, 20);
         DefaultMQProducer producer = new DefaultMQProducer("MqadminProducer");
         producer.setNamesrvAddr(namesrv);
@@ -156,7 +153,6 @@ public class Mqadmin {
             }
         }
         System.out.flush();
-        System.setSecurityManager(null);
         Runtime.getRuntime().halt(0);
     }
 
@@ -170,8 +166,6 @@ public class Mqadmin {
         Thread command = new Thread(() -> {
             try {
                 MQAdminStartup.main0(words, null);
-            } catch (SecurityException exit) {
-                both.println(exit.getMessage());
             } catch (Throwable error) {
                 error.printStackTrace(both);
             }
