@@ -218,7 +218,13 @@ def pull():
     consumer = PullConsumer('pull' + run)
     consumer.set_namesrv_addr(namesrv)
     consumer.start()
-    came = [one.body.decode() for one in consumer.pull(where)]
+    # These pulls do not wait, and a broker adds a message to its queue after it has acknowledged the send.
+    came = []
+    for _ in range(600):
+        came += [one.body.decode() for one in consumer.pull(where)]
+        if len(came) >= len(bodies):
+            break
+        time.sleep(0.1)
     consumer.shutdown()
     assert sorted(came) == sorted(bodies), [one[:20] for one in came]
 
