@@ -17,8 +17,22 @@ fn main() -> std::process::ExitCode {
     if cfg!(target_feature = "crt-static") {
         use_built_in_name_services();
     }
+    #[cfg(target_os = "linux")]
+    allow_huge_pages();
     protocol::build::set_commit(COMMIT);
     hotfire::run_cli()
+}
+
+/// Allows the huge pages that the store requests for its buffers and mappings.
+///
+/// With the feature `no_thp`, mimalloc requests none for the heap, but it also disables them for the
+/// whole process and its children.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "Linux offers this setting only as a system call")]
+fn allow_huge_pages() {
+    const ZERO: libc::c_ulong = 0;
+    // SAFETY: this option takes only integers. If the call fails, the process uses small pages.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, ZERO, ZERO, ZERO, ZERO) };
 }
 
 /// Restricts glibc's host and user lookups to the services that are linked into a static binary.

@@ -13,6 +13,8 @@ mod container;
 mod contexts;
 mod conveniences;
 mod gateway;
+#[cfg(target_os = "linux")]
+mod huge_pages;
 mod limits;
 mod messages;
 mod no_simulator;
