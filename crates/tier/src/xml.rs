@@ -62,6 +62,8 @@ fn rename(name: &str) -> &str {
         "NextMarker" => "StartAfter",
         // `rusty_s3` rejects a truncated page without a token.
         "StartAfter" | "IsTruncated" => "Ignored",
+        // `rusty_s3` rejects a page with a time in another format, and hotfire uses no time.
+        "LastModified" => "Ignored",
         name => name,
     }
 }
@@ -157,6 +159,17 @@ mod tests {
         }
         let endless = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
         assert!(parse_listing(endless.as_bytes()).is_none());
+    }
+
+    #[test]
+    fn the_format_of_a_modification_time_is_irrelevant() {
+        for time in ["2027-01-01T00:00:00Z", "2027-01-01T00:00:00", "Fri, 01 Jan 2027 00:00:00 GMT"]
+        {
+            let element = format!("<LastModified>{time}</LastModified><Size>");
+            let text = PAGE.replace(['@', '#'], "").replace("<Size>", &element);
+            let page = parse_listing(text.as_bytes()).expect(time);
+            assert_eq!(page.entries[0], ("p/q".to_owned(), 7));
+        }
     }
 
     #[test]
