@@ -1,6 +1,6 @@
 //! Formats the findings of `cluster check`, each cause before its symptoms.
 
-use hotfire_client::health::{Finding, Incident};
+use hotfire_client::health::{Finding, Incident, Kind};
 use serde_json::json;
 
 use crate::term::block::block;
@@ -15,9 +15,12 @@ pub(super) fn blocks(incidents: &[Incident]) -> String {
             values.push(("symptom", format!("{}: {}", title(symptom), symptom.detail)));
         }
         let has_own_fix =
-            |symptom: &&Finding| symptom.kind == cause.kind && symptom.fix != cause.fix;
+            |symptom: &&Finding| cause.kind == Kind::ReplicaOutOfSync && symptom.kind == cause.kind;
         for finding in std::iter::once(cause).chain(symptoms.iter().filter(has_own_fix)) {
-            values.push(("fix", finding.fix.clone()));
+            let fix = ("fix", finding.fix.clone());
+            if !values.contains(&fix) {
+                values.push(fix);
+            }
         }
         block(&format!("{}: {}", cause.kind.severity(), title(cause)), values)
     };
