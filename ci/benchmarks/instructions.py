@@ -15,7 +15,7 @@ from .consumers import Run
 from .servers import Failed, Server, bench, require_success
 
 # The calls of mimalloc's entry points.
-ALLOCATIONS = re.compile(r"^cfn=mi_(?:m|z|re)alloc_aligned(?:'\d+)?\ncalls=(\d+)", re.MULTILINE)
+ALLOCATIONS = re.compile(r"^cfn=mi_w?(?:m|z|re|rez)alloc(?:_small|_aligned)?(?:'\d+)?\ncalls=(\d+)", re.MULTILINE)
 PIPELINED = ["--connections", 4, "--in-flight", 64]
 LOADS: dict[str, list[object]] = {
     "remoting send": ["produce", "--topic", "remoting", *PIPELINED],
@@ -23,6 +23,13 @@ LOADS: dict[str, list[object]] = {
     "gRPC send": ["grpc", "--topic", "grpc", *PIPELINED],
     "gRPC receive and ack": ["grpc", "--topic", "grpc", "--connections", 4, "--group", "readers"],
 }
+
+
+def count_allocations(profile: str) -> int:
+    """Counts the calls of mimalloc's entry points, except those from mimalloc itself."""
+    functions = profile.split("\nfn=")
+    callers = [function for function in functions if not function.startswith(("mi_", "_mi_"))]
+    return sum(int(calls) for caller in callers for calls in ALLOCATIONS.findall(caller))
 
 
 class Profiler:
@@ -47,7 +54,7 @@ class Profiler:
         self.dumps += 1
         dump = Path(f"{self.output}.{self.dumps}")
         text = dump.rename(f"{self.output}.{name.replace(' ', '-')}").read_text()
-        allocations = sum(map(int, ALLOCATIONS.findall(text)))
+        allocations = count_allocations(text)
         if not allocations:
             raise Failed("failed to count allocations: the profile names no allocator; use a binary with symbols")
         instructions = int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0])

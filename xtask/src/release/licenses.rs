@@ -43,13 +43,27 @@ pub(super) fn third_party(architecture: &Architecture, is_static: bool) -> Resul
         let name = format!("{} v{}", field("name"), field("version"));
         if linked.contains(name.as_str()) {
             write!(text, "\n=== {name} ({})\n{}\n", field("license"), field("repository"))?;
-            text += &license_files(&Path::new(field("manifest_path")).with_file_name(""))?;
+            text += &crate_licenses(&Path::new(field("manifest_path")).with_file_name(""))?;
         }
     }
     Ok(text)
 }
 
-/// Returns the concatenated licence files in a crate's directory.
+/// Returns the licence files of a crate. If its root has none, they can be in the directory of a
+/// bundled C library.
+fn crate_licenses(root: &Path) -> Result<String> {
+    let mut text = license_files(root)?;
+    if text.is_empty() {
+        let paths = fs::read_dir(root)?.map(|entry| Ok(entry?.path()));
+        let paths: BTreeSet<_> = paths.collect::<Result<_>>()?;
+        for directory in paths.iter().filter(|path| path.is_dir()) {
+            text += &license_files(directory)?;
+        }
+    }
+    Ok(text)
+}
+
+/// Returns the concatenated licence files in a directory.
 fn license_files(directory: &Path) -> Result<String> {
     let mut paths = BTreeSet::new();
     for entry in fs::read_dir(directory)? {
@@ -64,4 +78,17 @@ fn license_files(directory: &Path) -> Result<String> {
         write!(text, "\n{}", String::from_utf8_lossy(&fs::read(path)?))?;
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn licence_of_a_bundled_library_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("library")).unwrap();
+        fs::write(root.path().join("library/LICENSE"), "bundled").unwrap();
+        assert_eq!(crate_licenses(root.path()).unwrap(), "\nbundled");
+    }
 }
