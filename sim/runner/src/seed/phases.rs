@@ -131,6 +131,9 @@ async fn play(
     // Create the node before the heal, so that the permanent partitions also apply to it.
     director.control.node(SETTLER);
     director.heal(&dead, &plan.cut_off);
+    if let Some(tier) = tier {
+        tier.heal();
+    }
     director.control.trace().allow(SETTLE_EVENTS_MAX);
     let limit = Duration::from_millis(plan.phases.settle_ms);
     if !director.run_for(limit, Director::all_up).await {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use broker::{BrokerConfig, RestoreOptions};
 use protocol::body::TierReport;
+use runtime::sync::Stop;
 use sim::{Bucket, BucketFault, Control};
 use sim_capsule::{BUCKET, Feature, Plan, Strike, TierPlan};
 use workloads::scenario::NemesisKind;
@@ -52,6 +53,7 @@ pub(crate) struct Tier {
     control: Control,
     plan: TierPlan,
     pub(crate) bucket: Bucket,
+    healed: Stop,
 }
 
 impl Tier {
@@ -62,7 +64,7 @@ impl Tier {
         if plan.lists_in_version_1 {
             bucket.disable_list_objects_v2();
         }
-        Some(Self { control: control.clone(), plan, bucket })
+        Some(Self { control: control.clone(), plan, bucket, healed: Stop::new() })
     }
 
     /// Adds the settings of the tier to a broker's configuration.
@@ -96,10 +98,21 @@ impl Tier {
                 (fault.expect("the plan names a fault of the bucket"), self.clone());
             self.control.spawn_on(&self.control.node(BUCKET), async move {
                 tier.control.sleep(Duration::from_millis(strike.at_ms)).await;
+                if tier.healed.is_stopped() {
+                    return;
+                }
                 tier.bucket.inject(fault, strike.percent as f64 / 100.0);
                 tier.control.sleep(Duration::from_millis(strike.lasts_ms)).await;
                 tier.bucket.inject(fault, 0.0);
             });
+        }
+    }
+
+    /// Ends the current and the scheduled faults. A branch can heal the cluster before they are due.
+    pub(super) fn heal(&self) {
+        self.healed.stop();
+        for fault in BucketFault::ALL {
+            self.bucket.inject(fault, 0.0);
         }
     }
 
