@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use hotfire_client::{Client, ClientError, GroupChange};
+use hotfire_client::{Client, ClientError, GroupChange, Master};
 use invariants::history::{Basis, Mismatch};
 use protocol::RequestCode as Code;
 use runtime::{Boxed, Rng};
@@ -59,6 +59,12 @@ impl Context<'_> {
     /// Returns true if producers and consumers connect to the leader.
     pub(super) fn is_direct(&self) -> bool {
         self.entry == self.session.address
+    }
+
+    /// Returns the procedure's broker.
+    pub(super) fn master(&self) -> Master {
+        let Session { broker_name, address, .. } = self.session;
+        Master { cluster: String::new(), name: broker_name.clone(), address: address.clone() }
     }
 
     /// Returns the true time in ms.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hotfire_client::lookup::{Lookup, Reason, Search, Status, Term};
-use hotfire_client::{GroupChange, GroupRetryPolicy, Master};
+use hotfire_client::lookup::{Found, Lookup, Reason, Search, Status, Term};
+use hotfire_client::{Client, GroupChange, GroupRetryPolicy};
 use protocol::RequestCode as Code;
 use runtime::sometimes;
 use serde_json::{Value, json};
@@ -65,24 +65,27 @@ pub(super) async fn follow_messages(cx: &Context<'_>) -> Step {
     Ok(())
 }
 
-/// Returns the body, the state, the group's status and the next retry of each match, in log order.
-/// A lookup that reports a failed query has no result.
-async fn look_up(cx: &Context<'_>, term: Term<'_>) -> Step<Vec<Value>> {
-    let session = cx.session;
-    let broker = Master {
-        cluster: String::new(),
-        name: session.broker_name.clone(),
-        address: session.address.clone(),
-    };
-    let lookup = Lookup::new(cx.client, vec![broker]);
-    let search = Search::new(term, cx.pick(&[None, Some(session.name.as_str())]));
-    let mut matches = lookup.search(&search).await;
+/// Returns the matches on the procedure's broker in log order. A search with a failed query has no result.
+pub(super) async fn search_completely(
+    cx: &Context<'_>,
+    client: &Client,
+    search: &Search<'_>,
+) -> Step<Vec<Found>> {
+    let mut matches = Lookup::new(client, vec![cx.master()]).search(search).await;
     if !matches.missed.is_empty() || matches.lacks_staged {
         return Err(Failure::Interrupted("the search is incomplete".to_owned()));
     }
     matches.found.sort_by_key(|found| found.record.physical_offset);
+    Ok(matches.found)
+}
+
+/// Returns the body, the state, the group's status and the next retry of each match, in log order.
+async fn look_up(cx: &Context<'_>, term: Term<'_>) -> Step<Vec<Value>> {
+    let session = cx.session;
+    let lookup = Lookup::new(cx.client, vec![cx.master()]);
+    let search = Search::new(term, cx.pick(&[None, Some(session.name.as_str())]));
     let mut summaries = Vec::new();
-    for found in &matches.found {
+    for found in &search_completely(cx, cx.client, &search).await? {
         let report = lookup.explain(found).await;
         let group = report.groups.iter().find(|group| group.group == session.name);
         let status = group.map(|group| &group.status);

@@ -10,6 +10,7 @@ mod clients;
 mod closing;
 mod consumption;
 mod context;
+mod copies;
 mod failing;
 mod findings;
 mod grpc;
@@ -17,21 +18,27 @@ mod holds;
 mod http;
 mod invalid;
 mod isolation;
+mod listeners;
 mod message_status;
 mod messages;
 mod metadata;
 mod monitoring;
+mod old_queues;
 mod pending;
 mod plan;
 mod policies;
 mod pop;
+mod previews;
 mod queues;
 mod recreation;
 mod replica_pulls;
+mod resends;
 mod revocation;
 pub(crate) mod session;
 mod settings;
+mod staged_lookups;
 mod starts;
+mod teams;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -219,6 +226,18 @@ impl Operator {
             Procedure::ReplicaPulls => cx.run(replica_pulls::pull_each_offset(cx)),
             Procedure::Starts => cx.run(starts::start_groups(cx)),
             Procedure::Holds => cx.run(holds::shorten_retention(cx)),
+            Procedure::OldQueues => cx.run(old_queues::start_groups(cx)),
+            Procedure::Resends => cx.run(resends::resend(cx)),
+            Procedure::Copies => cx.run(copies::copy_twice(cx)),
+            Procedure::StagedLookups => cx.run(staged_lookups::look_up_delayed(cx)),
+            Procedure::Previews => cx.run(previews::preview_losses(cx)),
+            Procedure::Teams => cx.run(teams::work_as_team(cx)),
+            Procedure::DirectDeliveries => cx.run(listeners::deliver_directly(cx)),
+            Procedure::RetryRoutes => cx.run(listeners::route_retries(cx)),
+            Procedure::Absence => cx.run(pop::absence::return_to_group(cx)),
+            Procedure::FailedBacklog => cx.run(pop::exhaustion::fail_backlog(cx)),
+            Procedure::Silence => cx.run(pop::exhaustion::ignore_messages(cx)),
+            Procedure::IdleQueue => cx.run(pop::idle::revisit_queue(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),

@@ -82,6 +82,30 @@ pub enum Procedure {
     Starts,
     /// Previews, postpones, confirms and undoes a shorter retention.
     Holds,
+    /// Starts new groups in queues that no longer have their first message.
+    OldQueues,
+    /// Resends messages and batches.
+    Resends,
+    /// Runs two copies of one backlog, and copies the result back.
+    Copies,
+    /// Looks up delayed messages whose key other messages share.
+    StagedLookups,
+    /// Plans changes that need a confirmation.
+    Previews,
+    /// Uses a team's account beside the group of another team.
+    Teams,
+    /// Lets the broker call a listener that fails.
+    DirectDeliveries,
+    /// Retries a message in a group whose members consume different topics.
+    RetryRoutes,
+    /// Leaves a POP group whose other member has another filter, and returns.
+    Absence,
+    /// Turns every leased message of a backlog into a dead letter.
+    FailedBacklog,
+    /// Lets the leases of running consumers expire.
+    Silence,
+    /// Pops a queue again that receives no further message.
+    IdleQueue,
 }
 
 impl Procedure {
@@ -139,6 +163,22 @@ impl Procedure {
 
     /// The cheap procedures that always run after the faults.
     const ALWAYS: [Self; 4] = [Self::Policies, Self::ReplicaPulls, Self::Starts, Self::Holds];
+
+    /// The short procedures, each of which runs after the faults in half of the plans.
+    const OFTEN: &[Self] = &[
+        Self::OldQueues,
+        Self::Resends,
+        Self::Copies,
+        Self::StagedLookups,
+        Self::Previews,
+        Self::Teams,
+        Self::DirectDeliveries,
+        Self::RetryRoutes,
+        Self::Absence,
+        Self::FailedBacklog,
+        Self::Silence,
+        Self::IdleQueue,
+    ];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not
     /// have received yet.
@@ -202,6 +242,8 @@ pub fn plan(rng: &Rng, number: u32, procedures: Span, lasts_ms: u64) -> Plan {
     let ops = (0..count).map(|_| op(Procedure::ALL, 3 * lasts_ms / (2 * count))).collect();
     let mut final_ops = Vec::from_iter((0..count.div_ceil(3)).map(|_| op(Procedure::FINAL, 1_000)));
     final_ops.extend(Procedure::ALWAYS.map(|procedure| op(&[procedure], 1_000)));
+    let often = Procedure::OFTEN.iter().filter(|_| rng.chance(0.5));
+    final_ops.extend(often.map(|procedure| op(&[*procedure], 3_000)));
     Plan { number, ops, final_ops }
 }
 

@@ -36,12 +36,12 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Connects to the replica with this remoting address.
-    pub(super) async fn connect_to(cx: &'a Context<'a>, replica: &str, role: &str) -> Step<Self> {
+    pub(crate) async fn connect_to(cx: &'a Context<'a>, replica: &str, role: &str) -> Step<Self> {
         Self::connect_as(cx, replica, role, cx.session.stage.credentials.as_ref()).await
     }
 
     /// Like [`Endpoint::connect_to`], with another account.
-    pub(super) async fn connect_as(
+    pub(crate) async fn connect_as(
         cx: &'a Context<'a>,
         replica: &str,
         role: &str,
@@ -55,7 +55,7 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Returns the name of the procedure's topic and group.
-    pub(super) fn name(&self) -> Option<Resource> {
+    pub(crate) fn name(&self) -> Option<Resource> {
         Resource::named(&self.cx.session.name)
     }
 
@@ -74,7 +74,7 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Makes a call that must return `code`.
-    pub(super) async fn expect(
+    pub(crate) async fn expect(
         &self,
         method: Method,
         request: &impl prost::Message,
@@ -131,7 +131,7 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Builds a receive from all queues of the procedure's topic.
-    pub(super) fn receive_request(&self, pop: Pop) -> ReceiveMessageRequest {
+    pub(crate) fn receive_request(&self, pop: Pop) -> ReceiveMessageRequest {
         let kind = if pop.filter.0 == "TAG" { FilterKind::Tag } else { FilterKind::Sql };
         ReceiveMessageRequest {
             group: self.name(),
@@ -146,7 +146,7 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Receives once. Returns `None` if the broker failed to read a message.
-    pub(super) async fn receive(
+    pub(crate) async fn receive(
         &self,
         request: &ReceiveMessageRequest,
     ) -> Step<Option<Vec<Message>>> {
@@ -156,6 +156,11 @@ impl<'a> Endpoint<'a> {
         }
         let code = if messages.is_empty() { Code::MESSAGE_NOT_FOUND } else { Code::OK };
         self.has_code(Method::ReceiveMessage, Some(&status), code)?;
+        for message in &messages {
+            let digest = message.system.as_ref().and_then(|system| system.digest.as_ref());
+            let checksum = format!("{:X}", crc32fast::hash(&message.body));
+            self.cx.check("the digest", digest.map(|it| &it.checksum), Some(&checksum))?;
+        }
         Ok(Some(messages))
     }
 
