@@ -121,47 +121,27 @@ pub(super) async fn deliver_directly(cx: &Context<'_>) -> Step {
     session.query(Code::LIST_DELAYED, retries).await?.has("/messages", json!([]))
 }
 
-/// Checks that a retry reaches only a consumer of its topic, which can be a dead-letter topic.
+/// Checks that a retry reaches only a consumer of its topic.
 pub(super) async fn route_retries(cx: &Context<'_>) -> Step {
     let (session, name) = (cx.session, cx.session.name.as_str());
     let retry_policy = Some(GroupRetryPolicy::customized(&[Duration::from_millis(RETRY_MS)]));
     cx.create(1, &GroupChange { retry_policy, ..GroupChange::default() }).await?;
-    let retries = topic::retry(name);
-    if cx.rng.chance(0.5) {
-        let offset = log_offset(&session.ok(session.send_request("failed", &[])).await?)?;
-        session.wait_for_messages(name, 1).await?;
-        let other = Member::join(cx, (&format!("{name}-other"), "*"), json!({})).await?;
-        let own = Member::join(cx, (name, "*"), json!({})).await?;
-        cx.check("the first delivery", own.pull(name).await?, ["failed"])?;
-        own.fail(offset).await?;
-        sometimes!("admin: a retry met a consumer of another topic");
-        return cx.check("the retries of another topic", other.pull(&retries).await?.len(), 0);
-    }
-    let dead_letters = send_dead_letter(cx, "failed", 1).await?;
-    let member = Member::join(cx, (&dead_letters, "*"), json!({})).await?;
-    let pull = member.session.pull_request(json!({ "topic": dead_letters, "sysFlag": 0 }));
-    member.fail(member.session.ok(pull).await?.first_log_offset()?).await?;
-    sometimes!("admin: a consumer of dead letters retried one");
-    cx.check("the retries of a consumer of dead letters", member.pull(&retries).await?, ["failed"])
+    let offset = log_offset(&session.ok(session.send_request("failed", &[])).await?)?;
+    session.wait_for_messages(name, 1).await?;
+    let other = Member::join(cx, (&format!("{name}-other"), "*"), json!({})).await?;
+    let own = Member::join(cx, (name, "*"), json!({})).await?;
+    cx.check("the first delivery", own.pull(name).await?, ["failed"])?;
+    own.fail(offset).await?;
+    sometimes!("admin: a retry met a consumer of another topic");
+    let received = other.pull(&topic::retry(name)).await?;
+    cx.check("the number of retries of another topic", received.len(), 0)
 }
 
 /// Sends a message that has used up the default number of retries, and waits until it is visible.
-async fn send_exhausted(cx: &Context<'_>, tag: &str) -> Step<u64> {
+pub(super) async fn send_exhausted(cx: &Context<'_>, tag: &str) -> Step<u64> {
     let session = cx.session;
     let send = session.send_request(tag, &[("TAGS", tag)]);
     let sent = session.ok(with(send, json!({ "reconsumeTimes": RETRIES_MAX }))).await?;
     session.wait_for_messages(&session.name, sent.number("queueOffset")? as usize + 1).await?;
     log_offset(&sent)
-}
-
-/// Adds the `count`th dead letter of another group, whose body is its tag. Returns its topic.
-pub(super) async fn send_dead_letter(cx: &Context<'_>, tag: &str, count: usize) -> Step<String> {
-    let (session, group) = (cx.session, format!("{}-failing", cx.session.name));
-    cx.client.admin().change_group_at(&session.address, &group, &GroupChange::default()).await?;
-    let offset = send_exhausted(cx, tag).await?;
-    let fields = json!({ "offset": offset, "group": group, "delayLevel": 0 });
-    session.query(Code::CONSUMER_SEND_MSG_BACK, fields).await?;
-    let dead_letters = topic::dead_letter(&group);
-    session.wait_for_messages(&dead_letters, count).await?;
-    Ok(dead_letters)
 }

@@ -114,7 +114,8 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
     };
     let receive = async |at: &Session, queue_id: i32| {
         let endpoint = Endpoint::connect_to(cx, &at.address, "late").await?;
-        let mut request = endpoint.receive_request(Pop::ONE);
+        // Only a push consumer selects its queue.
+        let mut request = endpoint.receive_request(Pop { is_push: true, ..Pop::ONE });
         request.group = Resource::named(&format!("{name}-grpc"));
         let queue = request.queue.get_or_insert_default();
         queue.id = queue_id;

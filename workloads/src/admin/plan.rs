@@ -162,7 +162,14 @@ impl Procedure {
     ];
 
     /// The cheap procedures that always run after the faults.
-    const ALWAYS: [Self; 4] = [Self::Policies, Self::ReplicaPulls, Self::Starts, Self::Holds];
+    const ALWAYS: [Self; 6] = [
+        Self::Policies,
+        Self::ReplicaPulls,
+        Self::Starts,
+        Self::Holds,
+        Self::Previews,
+        Self::Teams,
+    ];
 
     /// The short procedures, each of which runs after the faults in half of the plans.
     const OFTEN: &[Self] = &[
@@ -170,8 +177,6 @@ impl Procedure {
         Self::Resends,
         Self::Copies,
         Self::StagedLookups,
-        Self::Previews,
-        Self::Teams,
         Self::DirectDeliveries,
         Self::RetryRoutes,
         Self::Absence,

@@ -16,6 +16,8 @@ use super::session::{Step, request};
 use crate::stage::Stage;
 
 const SECRET: &str = "eighth-secret";
+/// The time in which a broker reports a denied consumer, in ms.
+const DIAGNOSIS_MS: u64 = 6_000;
 
 /// Checks that the team can neither acknowledge for the group nor see its state, and that the tools
 /// report a denial instead of a wrong result.
@@ -59,9 +61,13 @@ fn client_of(cx: &Context<'_>, account: Credentials) -> Client {
 /// Checks that the permission to list groups does not reveal their findings.
 async fn check_findings(cx: &Context<'_>, account: &Credentials) -> Step {
     let session = cx.session;
-    // The denial of this pull is a finding of the group.
+    // The denial of this pull becomes a finding of the group.
     session.call_as(Some(account), session.pull_request(json!({}))).await?;
+    session.sleep(DIAGNOSIS_MS).await;
     let query = request(Code::GET_BROKER_CONSUME_STATS, json!({ (Diagnosis::FIELD): true }));
+    let all = session.ok(query.clone()).await?.decode(Diagnosis::decode)?.groups;
+    let has_finding = all.iter().any(|group| !group.findings.is_empty());
+    sometimes!("admin: a team queried the findings while another group had one", has_finding);
     let response = session.call_as(Some(account), query).await?;
     if response.code() != protocol::ResponseCode::SUCCESS {
         return Err(response.interrupted());
