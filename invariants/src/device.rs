@@ -27,7 +27,7 @@ pub enum Device {
     ReplicationPort,
     /// The port of one name server is blocked.
     NamesrvPort,
-    /// Two followers are partitioned from each other.
+    /// Two followers are partitioned from each other, or their link is slow.
     PeerLink,
     /// One direction of the link to another server carries no data.
     HungLink,

@@ -250,6 +250,13 @@ pub struct Report {
     /// The sender's verdict on the receiver's `startup`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
+    /// The sender's monotonic time in ms. The connections set and remove this field and the next, so
+    /// the election never sees them. Older versions omit both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_ms: Option<u64>,
+    /// The receiver's last `sent_ms`, plus the time for which the sender has held it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub echoed_ms: Option<u64>,
 }
 
 impl Report {

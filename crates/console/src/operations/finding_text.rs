@@ -72,8 +72,8 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             t!("The disk of {broker} ({name}) is slow.", "{broker}（{name}）的磁盘写入缓慢。")
         }
         Kind::PeerUnreachable => t!(
-            "A link between the members of {broker} is blocked ({name}).",
-            "{broker} 的成员之间网络不通（{name}）。"
+            "A link between the members of {broker} is blocked or slow ({name}).",
+            "{broker} 的成员之间网络不通或延迟过高（{name}）。"
         ),
         Kind::NamesrvUnreachable if broker.is_empty() => {
             t!("Name server {name} does not respond.", "NameServer {name} 没有响应。")
@@ -184,8 +184,8 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
             "请检查磁盘的健康状况，以及是否有其他进程占用磁盘。",
         ),
         Kind::PeerUnreachable => advice(
-            "成员仍在运行，但其复制端口或客户端端口无法访问，故障切换可能失败。",
-            "请在所有成员之间放通 `dLegerPeers` 中的端口和 `listenPort`。",
+            "成员仍在运行，但其复制端口或客户端端口无法访问，或成员之间延迟过高，故障切换可能失败。",
+            "请在所有成员之间放通 `dLegerPeers` 中的端口和 `listenPort`，并检查成员之间的网络延迟。",
         ),
         Kind::NamesrvUnreachable if broker.is_empty() => advice(
             "客户端只能从其余 NameServer 获取路由。",

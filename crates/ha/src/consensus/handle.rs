@@ -12,6 +12,7 @@ use runtime::{Boxed, Monotonic, Stream, Task};
 use store::RecoveryWatch;
 use tokio::sync::{mpsc, oneshot};
 
+use super::round_trips::RoundTrips;
 use crate::auth::Authenticator;
 use crate::frame::Frame;
 use crate::handles::Handles;
@@ -71,6 +72,7 @@ pub(super) struct State {
     pub(super) candidate: Option<Arc<dyn Candidate>>,
     /// The time since each peer's last report, in milliseconds.
     pub(super) silent_ms: BTreeMap<u64, u64>,
+    pub(super) round_trips: BTreeMap<u64, RoundTrips>,
     /// The reason that each peer gave for rejecting this member.
     pub(super) refusals: BTreeMap<u64, String>,
     /// The stores of the peers that have rejected this member's store.
@@ -162,6 +164,19 @@ impl Election {
             standing: Some(peer.standing),
         };
         others.map(member).collect()
+    }
+
+    /// Returns the address and the round-trip time of each voter that has recently reported. A
+    /// learner takes no part in elections, so it has no result.
+    pub fn round_trips(&self) -> Vec<(String, Duration)> {
+        let (state, now) = (self.state(), self.0.handles.clock.monotonic());
+        let measured = |(id, peer): (&u64, &Peer)| {
+            Some((peer.address.clone(), state.round_trips.get(id)?.shortest(now)?))
+        };
+        let members = &state.decision.members;
+        let voters =
+            members.all.iter().filter(|(id, _)| members.votes(**id) && members.votes(self.id()));
+        voters.filter_map(measured).collect()
     }
 
     /// Returns true if `member` has connected from its address since this member started.

@@ -56,7 +56,7 @@ impl Election {
     ) {
         let clock = self.0.handles.clock.clone();
         while !queue.is_closed() {
-            let ended = self.write_to(&address, &mut queue).await;
+            let ended = self.write_to(to, &address, &mut queue).await;
             self.state().foreign.remove(&to);
             let backoff = match &ended {
                 Ok(LinkEnd::Silent) => {
@@ -91,6 +91,7 @@ impl Election {
     /// Connects to a member and writes messages to it until the link ends.
     async fn write_to(
         &self,
+        peer: u64,
         address: &str,
         queue: &mut UnboundedReceiver<PeerMessage>,
     ) -> io::Result<LinkEnd> {
@@ -117,7 +118,13 @@ impl Election {
                 handshake.store = Some(Box::new(self.provenance()));
                 PeerMessage::Handshake(handshake)
             });
-            for message in handshake.into_iter().chain(next.take()) {
+            for mut message in handshake.into_iter().chain(next.take()) {
+                if let PeerMessage::Report(report) = &mut message {
+                    let now = handles.clock.monotonic();
+                    report.sent_ms = Some(now.0.as_millis() as u64);
+                    report.echoed_ms =
+                        self.state().round_trips.get(&peer).and_then(|trips| trips.echo_ms(now));
+                }
                 let frame = Frame::Election(serde_json::to_vec(&message)?.into());
                 handles.within(IO_TIMEOUT, frame::write(&mut to, &frame)).await?;
             }
@@ -158,7 +165,12 @@ impl Election {
         }
     }
 
-    fn deliver(&self, from: u64, message: PeerMessage) {
+    fn deliver(&self, from: u64, mut message: PeerMessage) {
+        if let PeerMessage::Report(report) = &mut message {
+            let (sent_ms, echoed_ms) = (report.sent_ms.take(), report.echoed_ms.take());
+            let now = self.0.handles.clock.monotonic();
+            self.state().round_trips.entry(from).or_default().record(sent_ms, echoed_ms, now);
+        }
         self.state().refusals.remove(&from);
         self.state().foreign.remove(&from);
         self.send(Input::Message(from, message));

@@ -6,6 +6,7 @@
 mod driver;
 mod handle;
 mod link;
+mod round_trips;
 #[cfg(test)]
 mod tests;
 

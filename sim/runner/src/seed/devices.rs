@@ -46,7 +46,11 @@ pub(super) async fn run(operator: &Operator<'_>) -> Step {
         Device::NamesrvLinks => failure.partition_from(&namesrvs(operator)).await,
         Device::PeerLink => {
             let followers = replicas.into_iter().filter(|replica| *replica != leader).collect();
-            failure.partition_from(&[operator.pick_other(followers, &node)]).await
+            let peer = operator.pick_other(followers, &node);
+            match operator.rng.chance(0.5) {
+                true => failure.partition_from(&[peer]).await,
+                false => failure.delay_link(&node, &peer).await,
+            }
         }
         Device::ClientPort => failure.block_port(&node, BROKER_PORT).await,
         Device::ReplicationPort => failure.block_port(&node, SLAVES_PORT).await,

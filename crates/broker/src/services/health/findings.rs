@@ -1,9 +1,15 @@
 //! Describes the problems of a replica's disk, log and links.
 
+use std::time::Duration;
+
 use crate::base::finding::Finding;
 use crate::log::Replica;
 use crate::services::consume::pull::has_leader;
 use crate::services::health::watch::{Health, UNREGISTERED_SAMPLES};
+
+/// The round-trip time from which two voters may fail to elect a leader. It is half of the default
+/// election timeout, because the shortest of several round trips is compared with it.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 const SLOW_DISK_FIX: &str = "check the device, its I/O limits and its other users";
 
@@ -46,6 +52,16 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
             "the follower fails to connect to its leader's client port {address}, so it cannot forward sends"
         );
         add("peer-unreachable", detail, "open listenPort between all members, and check brokerIP1");
+    }
+    let election = replica.ha.as_ref().and_then(|ha| ha.election());
+    for (address, time) in election.map(|election| election.round_trips()).unwrap_or_default() {
+        if time >= SLOW_ROUND_TRIP {
+            let detail = format!(
+                "a round trip to the member {address} takes {} ms, so an election can fail",
+                time.as_millis()
+            );
+            add("peer-unreachable", detail, "check the network between the two members");
+        }
     }
     if let Some(path) = replica.store.corrupt_index_file() {
         let detail = format!("{path} is corrupt, so some lookups by key fail");

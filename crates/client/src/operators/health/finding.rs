@@ -62,7 +62,7 @@ pub enum Kind {
     DiskStalled,
     /// A replica's fsyncs have been slow for a while.
     DiskSlow,
-    /// A running member cannot reach the replication port or the client port of another.
+    /// A running member cannot reach the replication port or the client port of another, or their link is slow.
     PeerUnreachable,
     /// A name server does not respond, or a replica cannot register with it.
     NamesrvUnreachable,
