@@ -3,7 +3,7 @@
 //! A group reads a recent queue from its start regardless of its policy, and a simulated log is so
 //! short that all other queues are recent.
 
-use grpc::proto::Resource;
+use grpc::proto::{Method, QueryRouteRequest, QueryRouteResponse, Resource};
 use hotfire_client::GroupChange;
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
@@ -114,18 +114,22 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
     };
     let receive = async |at: &Session, queue_id: i32| {
         let endpoint = Endpoint::connect_to(cx, &at.address, "late").await?;
+        require_route(&endpoint, &at.broker_name).await?;
         // Only a push consumer selects its queue.
-        let mut request = endpoint.receive_request(Pop { is_push: true, ..Pop::ONE });
+        let mut request =
+            endpoint.receive_request(Pop { is_push: true, wait_ms: 1_000, ..Pop::ONE });
         request.group = Resource::named(&format!("{name}-grpc"));
         let queue = request.queue.get_or_insert_default();
         queue.id = queue_id;
         queue.broker.get_or_insert_default().name = at.broker_name.clone();
-        let first = endpoint.receive(&request).await?.unwrap_or_default().into_iter().next();
-        let first = first.ok_or_else(|| Failure::Interrupted("no message arrived".to_owned()))?;
-        Ok::<_, Failure>(first.body)
+        let unread = || Failure::Interrupted("the broker failed to read a message".to_owned());
+        let received = endpoint.receive(&request).await?.ok_or_else(unread)?;
+        Step::Ok(received.into_iter().next().map(|message| message.body))
     };
     let started_ms = cx.now_ms();
-    receive(session, 0).await?;
+    if receive(session, 0).await?.is_none() {
+        return Err(Failure::Interrupted("the group has not started".to_owned()));
+    }
     session.sleep(MARGIN_MS).await;
     let late = other.as_ref().unwrap_or(session);
     send(late, 2, &["new1", "new2"]).await?;
@@ -134,5 +138,17 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
         return Err(Failure::Interrupted("the consumer was too slow".to_owned()));
     }
     sometimes!("admin: a running gRPC group reached another broker late", other.is_some());
-    cx.check("the omission of a message that is newer than the group", first == "new2", false)
+    let has_skipped = first.is_none_or(|body| body == "new2");
+    cx.check("the omission of a message that is newer than the group", has_skipped, false)
+}
+
+/// Ends the procedure unless the route lists the broker, because an SDK receives only from such a broker.
+async fn require_route(endpoint: &Endpoint<'_>, broker_name: &str) -> Step {
+    let request = QueryRouteRequest { topic: endpoint.name(), endpoints: None };
+    let route: QueryRouteResponse = endpoint.call(Method::QueryRoute, &request).await?;
+    let mut brokers = route.queues.iter().flat_map(|queue| &queue.broker);
+    if brokers.any(|broker| broker.name == broker_name) {
+        return Ok(());
+    }
+    Err(Failure::Interrupted(format!("the route does not list {broker_name} yet")))
 }

@@ -42,6 +42,8 @@ pub(super) async fn look_up_delayed(cx: &Context<'_>) -> Step {
     search.stored_ms = 0..=plain.record.store_timestamp;
     let earlier = search_completely(cx, cx.client, &search).await?;
     sometimes!("admin: a time range ended before a delayed delivery", earlier.len() == 1);
+    let has_plain = earlier.iter().any(|found| found.record.message.body == "plain");
+    cx.check("the listing of the last message in the time range", has_plain, true)?;
     let is_staged = earlier.iter().any(|found| found.record.message.topic != name);
     cx.check("the listing of a delivered message as delayed", is_staged, false)
 }

@@ -81,7 +81,9 @@ async fn check_lookups(cx: &Context<'_>, team: &Client, stranger: &Client) -> St
     let name = cx.session.name.as_str();
     let search = Search::new(Term::Key(name), Some(name));
     let lookup = Lookup::new(team, vec![cx.master()]);
-    for found in search_completely(cx, team, &search).await? {
+    let matches = search_completely(cx, team, &search).await?;
+    cx.check("the number of the team's matches", matches.len(), 1)?;
+    for found in matches {
         let groups = lookup.explain(&found).await.groups;
         let is_consumed = groups.iter().any(|group| matches!(group.status, Status::Consumed));
         cx.check("the report of a dead letter as consumed", is_consumed, false)?;

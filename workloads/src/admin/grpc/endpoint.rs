@@ -60,7 +60,7 @@ impl<'a> Endpoint<'a> {
     }
 
     /// Makes a call and returns the response, whatever its status.
-    pub(super) async fn call<R: prost::Message + Default>(
+    pub(crate) async fn call<R: prost::Message + Default>(
         &self,
         method: Method,
         request: &impl prost::Message,

@@ -55,7 +55,7 @@ pub(crate) async fn ignore_messages(cx: &Context<'_>) -> Step {
             return Err(Failure::Interrupted("the consumer was too slow".to_owned()));
         }
         counts.push(count);
-        cx.session.sleep(at_most(INVISIBLE_MS)).await;
+        cx.sleep_until(cx.now_ms() + at_most(INVISIBLE_MS)).await;
     }
     sometimes!("admin: running consumers ignored their messages");
     cx.check("the number of messages in each turn", counts, [2, 2, 2, 0])
