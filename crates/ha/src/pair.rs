@@ -261,6 +261,20 @@ impl Ha {
         false
     }
 
+    /// Requests a restart with another id if this broker has borrowed one of `slave_ids`, whose owner
+    /// is a slave again. A name server lists one replica per id, so the tools would miss the other.
+    async fn return_id_to_slave(&self, slave_ids: &[i64]) {
+        let config = &self.0.config;
+        let Some(AssignedRole::Slave { master, .. }) = self.state().seat.clone() else { return };
+        if config.configured_id != 0 || !slave_ids.contains(&config.id) {
+            return;
+        }
+        let Some(id) = (1..=i64::MAX).find(|id| !slave_ids.contains(id)) else { return };
+        if let Err(error) = self.assign_role(AssignedRole::Slave { master, id }).await {
+            tracing::error!(%error, "failed to save a new broker id; retrying");
+        }
+    }
+
     /// Returns the master with the newest epoch among the configured master and the known peers.
     ///
     /// If `is_ours` is false, the configured master is not probed. It may be a RocketMQ master,
@@ -276,7 +290,7 @@ impl Ha {
         candidates.extend(registered.filter(|it| has_replicated && !candidates.contains(it)));
         candidates.dedup();
         let mut found: Option<(_, String, NodeInfo)> = None;
-        let mut causes = Vec::new();
+        let (mut causes, mut slave_ids) = (Vec::new(), Vec::new());
         for candidate in candidates.iter().filter(|it| **it != config.ha_address) {
             let cause = match probe(&self.0.auth, candidate, self.node_info()).await {
                 Ok(info) if info.is_leader => {
@@ -291,7 +305,11 @@ impl Ha {
                     }
                     continue;
                 }
-                Ok(_) => format!("{candidate} is not a master"),
+                Ok(info) => {
+                    let is_ours = info.name == config.name && info.cluster == config.cluster;
+                    slave_ids.extend(is_ours.then_some(info.free_id));
+                    format!("{candidate} is not a master")
+                }
                 Err(error) => format!("failed to reach {candidate}: {error}"),
             };
             if !causes.contains(&cause) {
@@ -316,6 +334,7 @@ impl Ha {
                 ));
             }
             self.record_failure(Stage::Search, known.as_deref(), causes.join("; "));
+            self.return_id_to_slave(&slave_ids).await;
         }
         let (_, master, info) = found?;
         self.keep_id_under(&info).await.then_some(master)

@@ -309,6 +309,24 @@ fn a_slave_returns_the_id_that_it_borrowed_with_the_file_of_a_master() {
 }
 
 #[test]
+fn a_former_master_returns_its_borrowed_id_to_a_slave_without_a_master() {
+    run(4, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "first").await;
+        cluster.promote(1).await;
+        cluster.control.sleep(20 * SECOND).await;
+        assert_eq!(cluster.status(0).await.id, 1);
+        // The promotion is lost with the disk, so the broker follows its file again.
+        cluster.control.kill(&cluster.node(1));
+        wiped_disk::wipe(&cluster.control, &cluster.node(1));
+        cluster.restart(1);
+        cluster.control.sleep(20 * SECOND).await;
+        assert_eq!([cluster.status(0).await.id, cluster.status(1).await.id], [2, 1]);
+    });
+}
+
+#[test]
 fn a_master_on_an_empty_disk_does_not_start_until_its_slave_is_promoted() {
     run(5, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));

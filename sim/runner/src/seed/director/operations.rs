@@ -110,6 +110,16 @@ impl Director {
         self.ensure_master(&others);
     }
 
+    /// Lets an operator promote a replica if a peer has followed `node` since it was wrongly configured
+    /// as a master. Its corrected file makes `node` a slave again, so the pair has no master.
+    pub(crate) fn replace_mistaken_master(&self, node: &Node, since_ms: u64) {
+        let replicas = self.group_of(node.name());
+        let has_followed = |peer: &Node| peer != node && self.followed.get(peer) >= Some(&since_ms);
+        if replicas.iter().any(has_followed) {
+            self.ensure_master(&replicas);
+        }
+    }
+
     /// Simulates an operator who runs the promotion that `cluster check` prints for `replicas`.
     pub(super) fn ensure_master(&self, replicas: &[Node]) {
         let addresses: Vec<String> =

@@ -169,6 +169,11 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let file = spoil(operator, ConfigFile::of(&correct));
     operator.director().switch_off(node);
     let parsed = file.apply(node, correct.clone());
+    let started_ms = operator.control.now_true_ms();
+    let is_slave = |config: &BrokerConfig| config.role == broker::Role::Slave;
+    let is_second_master = !steps::is_member(operator)
+        && is_slave(&correct)
+        && parsed.as_ref().is_ok_and(|wrong| !is_slave(wrong));
     match parsed {
         Ok(wrong) => {
             start(operator, wrong, &correct);
@@ -179,6 +184,9 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         Err(error) => operator.log(node, &format!("refuses its file: {error}")),
     }
     steps::correct(operator, slice::from_ref(node)).await;
+    if is_second_master {
+        operator.director().replace_mistaken_master(node, started_ms);
+    }
     Ok(())
 }
 
