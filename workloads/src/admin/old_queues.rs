@@ -1,7 +1,7 @@
 //! The procedure in which new groups start in queues that no longer have their first message.
 //!
-//! A group reads a recent queue from its start regardless of its policy, and a simulated log is so
-//! short that all other queues are recent.
+//! A new group ignores its policy if the first message of a queue is recent. A simulated log is so
+//! short that this applies to every queue that still has its first message.
 
 use grpc::proto::{Method, QueryRouteRequest, QueryRouteResponse, Resource};
 use hotfire_client::GroupChange;

@@ -86,7 +86,7 @@ pub enum Procedure {
     OldQueues,
     /// Resends messages and batches.
     Resends,
-    /// Runs two copies of one backlog, and copies the result back.
+    /// Runs `topic copy` twice for one backlog, and then in the opposite direction.
     Copies,
     /// Looks up delayed messages whose key other messages share.
     StagedLookups,
