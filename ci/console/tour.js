@@ -275,12 +275,25 @@ async function stuckGroup(v, { team }) {
   await v.check('stuck-group');
   await v.click(`${blocked} a[href^="/message?"]`);
   await v.sees('pre.body', 'payment-malformed');
+  const message = v.page.url();
+  await v.page.goBack();
+  await v.click(`${blocked} a[href^="/group/skip?"]`);
+  await v.sees('.form', 'skips 1 message', '将跳过 1 条消息');
+  await v.check('skip-message');
+  await v.click('.form button.danger');
+  await v.sees(DONE, 'Skipped offset', '已跳过');
+  await v.page.goto(message);
+  await v.sees('.statuses', 'Skipped by an offset reset', '因位点重置被跳过');
+  await v.check('skipped-message');
 }
 
 async function deadLetters(v, { idle }) {
   await v.navigate('/dead-letters');
   await v.check('dead-letter-groups');
   await v.click(`a[href="/dead-letters?group=${idle}"]`);
+  await v.openDialog('[popovertarget=retry-all]');
+  await v.check('dead-letters-retry-all');
+  await v.page.keyboard.press('Escape');
   await v.page.check('[data-all]');
   await v.click(SUBMIT);
   await v.sees(DONE, 'Messages retried: 1', '已重试 1 条消息');

@@ -1,4 +1,7 @@
-"""Verifies for each case that no alert fires before the failure, and that its alert fires during it."""
+"""Verifies for each case that no alert fires before the failure, and that its alert fires during it.
+
+Also runs the cases of remedies.py.
+"""
 
 import sys
 import time
@@ -10,9 +13,12 @@ from benchmarks.servers import Failed
 
 from .cases import CASES, Case, Traffic
 from .cluster import SCRATCH, Cluster, Scrape, wait_until
+from .remedies import REMEDIES
 from .replay import RULES, Phase, fired_alerts
 
 PARALLEL_CASES = 3
+# These cases mostly wait for a finding to begin or to end.
+PARALLEL_REMEDIES = 6
 SCRAPE_INTERVAL_SECONDS = 2
 
 
@@ -73,17 +79,32 @@ def run(case: Case) -> bool:
     return True
 
 
+def run_remedy(name: str) -> bool:
+    try:
+        with ExitStack() as cleanup:
+            REMEDIES[name](Cluster(SCRATCH / name, cleanup))
+    except (Failed, OSError, SubprocessError) as error:
+        print(f"FAILED {name}: {error}", flush=True)
+        return False
+    print(f"ok     {name}", flush=True)
+    return True
+
+
 def main(names: set[str]) -> int:
     if unmatched := RULES.keys() ^ {case.alert for case in CASES}:
         print(f"FAILED: these alerts lack a rule or a case in ci/monitoring/cases.py: {', '.join(sorted(unmatched))}")
         return 1
-    if names - RULES.keys() - {case.name for case in CASES}:
+    if names - RULES.keys() - {case.name for case in CASES} - REMEDIES.keys() - {"remedies"}:
         rows = [f"  {case.name:32} {case.alert}" for case in CASES]
-        print("usage: ci/alerts [CASE|ALERT...]; the cases are:", *rows, sep="\n", file=sys.stderr)
+        rows += [f"  {name:32} remedies" for name in REMEDIES]
+        print("usage: ci/alerts [CASE|ALERT|remedies...]; the cases are:", *rows, sep="\n", file=sys.stderr)
         return 2
     selected = [case for case in CASES if not names or names & {case.name, case.alert}]
+    remedies = [name for name in REMEDIES if not names or names & {name, "remedies"}]
     with ThreadPoolExecutor(PARALLEL_CASES) as pool:
         results = list(pool.map(run, selected))
+    with ThreadPoolExecutor(PARALLEL_REMEDIES) as pool:
+        results += pool.map(run_remedy, remedies)
     print(f"{sum(results)} of {len(results)} cases passed")
     return 0 if all(results) else 1
 

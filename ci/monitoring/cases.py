@@ -5,6 +5,8 @@ function, which then generates traffic between the scrapes of that phase.
 """
 
 import shutil
+import socket
+import ssl
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
@@ -311,6 +313,34 @@ def every_message_fails(cluster: Cluster) -> Steps:
     yield None
     fail(30)
     yield None
+
+
+@raises("HotfireClientsFailing")
+def oversized_messages(cluster: Cluster) -> Steps:
+    client = cluster.connect(cluster.start_single(maxMessageSize=1024))
+
+    def send(count: int) -> None:
+        for _ in range(count):
+            with suppress(Failed):
+                client.send(bytes(2048))
+
+    send(3)
+    yield client.send
+    yield lambda: send(5)
+
+
+@raises("HotfireClientsFailing")
+def client_distrusts_name_server(cluster: Cluster) -> Steps:
+    cluster.start_single()
+    cluster.start_console()
+
+    def connect() -> None:
+        for _ in range(5):
+            with suppress(ssl.SSLError), socket.create_connection(("127.0.0.1", cluster.namesrv.port)) as stream:
+                ssl.create_default_context().wrap_socket(stream, server_hostname="localhost")
+
+    yield None
+    yield connect
 
 
 @raises("HotfireSubscriptionsDiffer")

@@ -13,6 +13,7 @@ GROUP = "billing"
 SEND_MESSAGE = 10
 PULL_MESSAGE = 11
 UPDATE_CONSUMER_OFFSET = 15
+UPDATE_AND_CREATE_TOPIC = 17
 HEART_BEAT = 34
 LOCK_BATCH_MQ = 41
 # SUCCESS, PULL_NOT_FOUND and PULL_RETRY_IMMEDIATELY.
@@ -30,7 +31,8 @@ class Client:
             self.id = f"consumer@{connection.getsockname()[1]}"
         self.tag = tag
 
-    def call(self, code: int, body: bytes = b"", **fields: object) -> None:
+    def call(self, code: int, body: bytes = b"", **fields: object) -> dict[str, str]:
+        """Returns the fields of the response."""
         strings = {name: str(value) for name, value in fields.items()}
         request = {"code": code, "language": "JAVA", "version": 401, "opaque": 1, "flag": 0, "extFields": strings}
         header = json.dumps(request).encode()
@@ -42,7 +44,7 @@ class Client:
             if response["flag"] & RESPONSE_FLAG:
                 if response["code"] not in ACCEPTED_CODES:
                     raise Failed(f"request {code} failed: {response}")
-                return
+                return dict(response.get("extFields") or {})
         raise Failed(f"request {code} failed: the broker closed the connection")
 
     def send(self, body: bytes = b"order", topic: str = TOPIC, **properties: object) -> None:
@@ -60,7 +62,7 @@ class Client:
             properties="".join(f"{name}\1{value}\2" for name, value in properties.items()),
         )
 
-    def subscribe(self) -> None:
+    def subscribe(self, consume_type: str = "CONSUME_PASSIVELY") -> None:
         tags = [] if self.tag == "*" else [self.tag]
         subscription = {
             "topic": TOPIC,
@@ -72,7 +74,7 @@ class Client:
         }
         consumer = {
             "groupName": GROUP,
-            "consumeType": "CONSUME_PASSIVELY",
+            "consumeType": consume_type,
             "messageModel": "CLUSTERING",
             "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET",
             "subscriptionDataSet": [subscription],
@@ -83,8 +85,29 @@ class Client:
         queue = {"topic": TOPIC, "brokerName": "broker-a", "queueId": 0}
         self.call(LOCK_BATCH_MQ, json.dumps({"consumerGroup": GROUP, "clientId": self.id, "mqSet": [queue]}).encode())
 
-    def pull(self, offset: int) -> None:
+    def propose_retention(self, retention: str) -> None:
+        """Sets the topic's retention without confirming a loss."""
         self.call(
+            UPDATE_AND_CREATE_TOPIC,
+            topic=TOPIC,
+            defaultTopic="TBW102",
+            readQueueNums=1,
+            writeQueueNums=1,
+            perm=6,
+            topicFilterType="SINGLE_TAG",
+            attributes=f"+reserve.time={retention}",
+            retentionConfirmed="false",
+        )
+
+    def pull(self, offset: int) -> None:
+        self.fetch(offset)
+
+    def consume(self, offset: int) -> None:
+        """Pulls, and commits the offset that the broker returns."""
+        self.commit(int(self.fetch(offset)["nextBeginOffset"]))
+
+    def fetch(self, offset: int) -> dict[str, str]:
+        return self.call(
             PULL_MESSAGE,
             consumerGroup=GROUP,
             topic=TOPIC,

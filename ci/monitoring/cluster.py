@@ -16,15 +16,20 @@ from .client import GROUP, TOPIC, Client
 
 SCRATCH = Path(os.environ["SCRATCH"])
 WAIT_SECONDS_MAX = 60
+# A decommission waits until the routes of all clients have expired.
+COMMAND_SECONDS_MAX = 180
 # The default of Prometheus.
 SCRAPE_SECONDS_MAX = 10
 
 # The value of each series.
 Scrape = dict[str, float]
+# An access key and its secret key.
+Account = tuple[str, str]
+Fault = Literal["fsync-hangs", "fsync-slow", "fsync-fails", "disk-filling", "disk-full", "disk-small"]
 
 
-def wait_until(description: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
+def wait_until(description: str, condition: Callable[[], bool], seconds: int = WAIT_SECONDS_MAX) -> None:
+    deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
             raise Failed(f"timed out waiting until {description}")
@@ -64,7 +69,11 @@ class Server:
         self.process.kill()
         self.process.wait()
 
-    def inject(self, fault: Literal["fsync-hangs", "fsync-slow", "fsync-fails", "disk-filling", "disk-full"]) -> Path:
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def inject(self, fault: Fault) -> Path:
         """Starts a fault of disk_faults.c. Deleting the returned file ends the fault."""
         path = self.directory / fault
         path.touch()
@@ -109,6 +118,7 @@ class Cluster:
         self.directory = directory
         self.cleanup = cleanup
         self.servers: list[Server] = []
+        self.account: Account | None = None
         # Scrapes that a case takes while it stages its failure. Each is replayed for one minute.
         self.interim_scrapes: list[Scrape] = []
         self.namesrv = self.start_server("namesrv", "namesrv", {})
@@ -150,10 +160,10 @@ class Cluster:
         slave = {"brokerRole": "SLAVE", "brokerId": 1, **slave_settings}
         return self.start_brokers({"brokerRole": "SYNC_MASTER"}, slave)
 
-    def start_replica_group(self) -> list[Server]:
-        peers = ";".join(f"n{index}-127.0.0.1:{port}" for index, port in enumerate(free_ports(3)))
+    def start_replica_group(self, size: int = 3) -> list[Server]:
+        peers = ";".join(f"n{index}-127.0.0.1:{port}" for index, port in enumerate(free_ports(size)))
         self.settings.update(enableDLegerCommitLog="true", dLegerPeers=peers)
-        return self.start_brokers(*({"dLegerSelfId": f"n{index}"} for index in range(3)))
+        return self.start_brokers(*({"dLegerSelfId": f"n{index}"} for index in range(size)))
 
     def start_console(self) -> Server:
         console = self.start_server("console", "console", {"namesrvAddr": self.address})
@@ -183,14 +193,24 @@ class Cluster:
         self.cleanup.callback(client.stream.close)
         return client
 
-    def run(self, *arguments: object) -> None:
-        command = [hotfire(), *map(str, arguments)]
+    def try_run(self, *arguments: object, account: Account | None = None) -> subprocess.CompletedProcess[str]:
         environment = {"NAMESRV_ADDR": self.address, "HOME": str(self.directory)}
-        done = subprocess.run(
-            command, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS_MAX, check=False
+        if keys := account or self.account:
+            environment |= {"HOTFIRE_ACCESS_KEY": keys[0], "HOTFIRE_SECRET_KEY": keys[1]}
+        return subprocess.run(
+            [hotfire(), *map(str, arguments)],
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_SECONDS_MAX,
+            check=False,
         )
+
+    def run(self, *arguments: object) -> None:
+        done = self.try_run(*arguments)
         if done.returncode != 0:
-            raise Failed(f"{' '.join(command)}: {done.stderr}")
+            raise Failed(f"{' '.join(done.args)}: {done.stderr}")
 
     def scrape(self) -> Scrape:
         return {series: value for server in self.servers for series, value in server.scrape().items()}

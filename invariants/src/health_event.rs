@@ -4,6 +4,8 @@
 pub const MONITOR: &str = "admin-monitor";
 /// The consumer group of the monitor's canary, which is a correct application.
 pub const CANARY_GROUP: &str = "canary";
+/// The topic of the canary.
+pub const CANARY_TOPIC: &str = "Canary";
 /// The start of the name of each account that the operator adds to the ACL file of one broker.
 pub const EDITED_ACCOUNT: &str = "edited";
 /// The time after which the monitor abandons a check, in ms. Each request times out after 3 s.

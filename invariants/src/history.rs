@@ -11,7 +11,8 @@ use crate::digest::Digest;
 pub use crate::due::Delay;
 pub use crate::gateway_event::{GatewayOp, ListedMaster, RESUME_MS_MAX, RequestKind, SessionOp};
 pub use crate::health_event::{
-    CANARY_GROUP, CHECK_MS_MAX, CanaryProgress, EDITED_ACCOUNT, Finding, HealthReport, MONITOR,
+    CANARY_GROUP, CANARY_TOPIC, CHECK_MS_MAX, CanaryProgress, EDITED_ACCOUNT, Finding,
+    HealthReport, MONITOR,
 };
 use crate::identity::Identity;
 use crate::outcome::Class;

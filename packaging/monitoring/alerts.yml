@@ -123,6 +123,15 @@ groups:
           summary: "The consumers of {{ $labels.consumer_group }} fail most of their messages."
           runbook: docs/operate/monitoring.md#hotfiregroupfailing
 
+      - alert: HotfireClientsFailing
+        expr: max by (job, kind) (hotfire_findings{kind=~"client-denied|topic-missing|sends-rejected|sends-failing|handshakes-failing"}) > 0
+          or max by (job, kind) (hotfire_cluster_findings{kind=~"topic-missing|handshakes-failing"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The requests of an application keep failing ({{ $labels.kind }})."
+          runbook: docs/operate/monitoring.md#hotfireclientsfailing
+
       - alert: HotfireSubscriptionsDiffer
         expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="subscriptions-differ"}) > 0
         for: 15m

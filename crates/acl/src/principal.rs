@@ -63,6 +63,14 @@ impl Denial {
         matches!(self, Self::Anonymous | Self::WrongKey(_))
     }
 
+    /// Returns the topic on which a permission is missing.
+    pub fn topic(&self) -> Option<&str> {
+        match self {
+            Self::NoPermission { target, .. } if target.kind == Kind::Topic => Some(&target.name),
+            _ => None,
+        }
+    }
+
     /// Returns true if the denial of `request` belongs to the console's normal operation, and so
     /// needs no audit record. The console discovers from denials whether visitors must log in, and
     /// which statistics and traces it can show to an account.
@@ -284,6 +292,14 @@ impl Principal<'_> {
     /// Returns true if the client may see the findings of `group`, which name its clients and messages.
     pub fn may_list_findings(&self, group: &str) -> bool {
         self.may_get(&Target::group(group)) || self.may_get(&Target::cluster(self.cluster))
+    }
+
+    /// Returns true if the client may see the rejected requests of `account` to `topic`. Either name
+    /// is empty if it is unknown.
+    pub fn may_list_rejections(&self, account: &str, topic: &str) -> bool {
+        !account.is_empty() && account == self.name()
+            || !topic.is_empty() && self.may_get(&Target::topic(topic))
+            || self.may_get_cluster()
     }
 
     /// Returns true if the client may see the size of `topic`.

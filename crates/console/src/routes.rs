@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::fields::link;
 use crate::operations::{
     Outcome, accounts, brokers, dead_letters, delayed, group_changes, groups, lifecycle, lookup,
-    overview, producers, quotas, redeliver, reset, search, send, topic_changes, topics,
+    overview, producers, quotas, redeliver, reset, search, send, skip, topic_changes, topics,
     transactions,
 };
 use crate::pages;
@@ -70,6 +70,7 @@ routes! {
         "/groups" "q all sort page limit" => groups::list, pages::groups::list;
         "/group" "name range" => groups::show, pages::groups::show;
         "/group/reset" "group topic to" => reset::preview, pages::reset::preview;
+        "/group/skip" "group topic queue offset" => skip::preview, pages::skip::preview;
         "/producers" "q page limit" => producers::list, pages::producers::list;
         "/messages" "q topic queue from to order key tag property sql body limit cursor back bodies"
             => search::search, pages::messages::search;
@@ -115,7 +116,9 @@ routes! {
             => group_changes::update;
         "/group/delete" "name confirm" => group_changes::delete;
         "/group/reset" "group topic to" => reset::reset;
+        "/group/skip" "group topic queue offset" => skip::skip;
         "/dead-letters/retry" "group id" => dead_letters::retry;
+        "/dead-letters/retry-all" "group" => dead_letters::retry_all;
         "/dead-letters/resend" "group id" => dead_letters::resend;
         "/dead-letters/delete" "group id" => dead_letters::delete;
         "/dead-letters/delete-selected" "group id" => dead_letters::delete_selected;
@@ -144,7 +147,13 @@ pub(crate) async fn dispatch(cx: &Context) -> Result<HttpResponse> {
             Some(redirect(&cx.prefix, &link("/message", &[("topic", topic), ("id", id)])))
         }
         (false, "/messages", ..) if !cx.is_api && cx.fields.get("q").is_some() => {
-            let result = Box::pin(search::search(cx)).await?;
+            let result = Box::pin(search::search(cx)).await;
+            if !result.as_ref().is_ok_and(|result| !result.items.is_empty())
+                && let Some(page) = Box::pin(search::page_by_name(cx)).await
+            {
+                return Ok(redirect(&cx.prefix, &page));
+            }
+            let result = result?;
             Some(match result.only_match() {
                 Some(message) => {
                     redirect(&cx.prefix, &message_url(&message.topic, &message.offset_id))

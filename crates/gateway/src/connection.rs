@@ -262,8 +262,10 @@ impl Connection {
         let Poll::Ready(result) = read else { return false };
         self.active_at = now;
         if let Err(error) = result {
-            if error.kind() == io::ErrorKind::InvalidData {
-                let peer = self.client.stream.peer_addr();
+            let peer = self.client.stream.peer_addr();
+            if runtime::HandshakeError::is_source_of(&error) {
+                self.shared.rejections.record_handshake(now, peer, &error);
+            } else if error.kind() == io::ErrorKind::InvalidData {
                 tracing::warn!(%peer, "failed to read a request: {error}; closing the connection");
             }
             self.has_client_ended = true;

@@ -104,6 +104,8 @@ fn describe(shared: &Shared, probes: &Probes) -> GatewayReport {
     report.unserved = shared.unserved_names();
     report.unreachable = failing(Failure::Unreachable);
     report.rejecting = failing(Failure::Rejecting);
+    let rejections = shared.rejections.reports(shared.clock.monotonic(), |_, _| true);
+    report.has_failing_handshakes = !rejections.is_empty();
     report
 }
 

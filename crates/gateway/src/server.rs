@@ -63,6 +63,7 @@ impl Gateway {
             partial: Budget::new("bytes of incomplete requests"),
             responses: Budget::new("bytes of responses"),
             totals: Totals::default(),
+            rejections: Default::default(),
             stopping: Stop::new(),
         });
         let mut tasks = Vec::new();

@@ -39,6 +39,7 @@ pub(crate) struct Shared {
     /// The memory of incomplete and unwritten responses, in bytes.
     pub(crate) responses: Budget,
     pub(crate) totals: Totals,
+    pub(crate) rejections: rejections::Rejections,
     pub(crate) stopping: Stop,
 }
 

@@ -8,6 +8,7 @@ use acl::{Denial, Login, Principal};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use protocol::header::{GetSubscriptionGroupConfigRequestHeader, TopicRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
+use rejections::{Cause, Rejection};
 use remoting::RemotingError;
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Monotonic};
@@ -126,6 +127,21 @@ impl Call<'_> {
         let acl = self.link.endpoint.host.acl().expect("only a broker with ACL authenticates");
         let checked = acl.resume(login, None).and_then(|it| check(&it));
         checked.map_err(|denied| deny(self.link, code, login.access_key(), &denied))
+    }
+
+    /// Counts a request for `topic` that the endpoint itself rejects with `status`. A denial has been
+    /// counted by [`deny`].
+    pub(crate) fn count_rejection(&self, topic: &str, status: &Status) {
+        let cause = match status.code() {
+            Code::TOPIC_NOT_FOUND => Cause::MissingTopic,
+            Code::FORBIDDEN | Code::UNAUTHORIZED if status.message.starts_with("[ACL]") => return,
+            Code::TOO_MANY_REQUESTS | Code::REQUEST_TIMEOUT => Cause::Unavailable,
+            code if code.0 >= Code::INTERNAL_SERVER_ERROR.0 => Cause::Unavailable,
+            _ => Cause::InvalidMessage,
+        };
+        let account = self.login.as_ref().and_then(Login::access_key).unwrap_or_default();
+        let rejection = Rejection::new(cause, self.link.peer.ip(), &status.message);
+        self.link.endpoint.host.rejections().record(self.now(), rejection.of(account, topic));
     }
 
     /// Checks the client's permissions for `request`, and signs the request with its account.

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use h2::server::{Builder, Connection};
 use h2::{Ping, PingPong, Reason};
 use runtime::sync::{Either, race};
-use runtime::{Clock, Monotonic, Stream};
+use runtime::{Clock, HandshakeError, Monotonic, Stream};
 
 use crate::endpoint_list::is_invalid_server_name;
 use crate::link::Link;
@@ -72,7 +72,13 @@ async fn drive(stream: Stream, link: &Link) {
         let transport = Transport::accept(stream, move || warn("first request")).await?;
         io::Result::Ok(builder.handshake(transport).await)
     };
-    let mut connection = match clock.timeout(HANDSHAKE_TIMEOUT, handshake).await {
+    let result = clock.timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    if let Ok(Err(error)) = &result
+        && HandshakeError::is_source_of(error)
+    {
+        link.endpoint.host.rejections().record_handshake(clock.monotonic(), peer, error);
+    }
+    let mut connection = match result {
         Ok(Ok(Ok(connection))) => connection,
         Ok(Ok(Err(error))) if !error.is_io() => {
             return tracing::warn!(
@@ -82,6 +88,7 @@ async fn drive(stream: Stream, link: &Link) {
             );
         }
         Ok(Err(error)) if is_invalid_server_name(&error) => return warn("TLS server name"),
+        Ok(Err(error)) if HandshakeError::is_source_of(&error) => return,
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             return tracing::warn!(%peer, %error, "failed to accept a gRPC connection");
         }

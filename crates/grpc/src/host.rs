@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acl::{Authorizer, Denial};
 use protocol::{ExtFields, RemotingCommand};
+use rejections::Rejections;
 use remoting::{Connection, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
 use runtime::{Boxed, Tasks};
@@ -88,6 +89,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// Adds a denied request to the audit log.
     fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial);
+
+    /// Returns the table for the requests that the endpoint rejects before they reach a broker.
+    fn rejections(&self) -> Arc<Rejections>;
 
     /// Adds a completed call to the metrics. `status` is the name of its status code.
     fn record_call(&self, method: Method, status: &'static str, took: Duration);

@@ -195,6 +195,7 @@ impl Routes {
         let header = GetRouteInfoRequestHeader { topic: topic.to_owned(), ..Default::default() };
         let mut request = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
         request.ext_fields.insert(STALE_FIELD, "true");
+        request.ext_fields.insert(protocol::known_brokers::ENDPOINT_FIELD, "true");
         let mut result = Lookup::Unreachable;
         for address in self.name_servers.addresses() {
             let response = self.client.request(&address, request.clone(), QUERY_TIMEOUT).await;

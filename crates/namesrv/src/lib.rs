@@ -21,6 +21,7 @@ mod kv_config;
 mod kv_store;
 mod masters;
 mod metrics;
+mod missing_routes;
 mod namesrv;
 mod query;
 mod register;

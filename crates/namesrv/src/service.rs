@@ -73,11 +73,16 @@ impl Service for NamesrvService {
         protocol::limits::check(frame)
     }
 
+    fn tls_failed(&self, connection: &Connection, error: &std::io::Error) {
+        self.0.rejections.record_handshake(self.0.clock.monotonic(), connection.peer_addr(), error);
+    }
+
     fn closed(&self, connection: &Connection) {
         if let Some(auth) = &self.0.broker_auth {
             auth.forget(connection);
         }
         self.0.tools.forget(connection.id());
+        self.0.missing_routes.forget(connection.id());
         self.0.registrants().remove(&connection.id());
         let lost = self.0.table().connection_lost(connection.id());
         self.0.counters.disconnected_brokers.fetch_add(lost.len() as u64, Relaxed);

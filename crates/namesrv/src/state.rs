@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{MutexGuard, OnceLock};
 
+use rejections::Rejections;
 use remoting::Connection;
 use runtime::sync::{Mutex, Watermark};
 use runtime::{Boxed, Clock};
@@ -14,6 +15,7 @@ use crate::gateways::Gateways;
 use crate::known_brokers::KnownBrokers;
 use crate::kv_store::KvStore;
 use crate::masters::Masters;
+use crate::missing_routes::MissingRoutes;
 use crate::table::RouteTable;
 use crate::tools::Tools;
 
@@ -38,6 +40,8 @@ pub(crate) struct State {
     pub(crate) gateways: Mutex<Gateways>,
     pub(crate) masters: Mutex<Masters>,
     pub(crate) tools: Tools,
+    pub(crate) missing_routes: MissingRoutes,
+    pub(crate) rejections: Rejections,
     /// Authenticates brokers, if the cluster has a secret.
     pub(crate) broker_auth: Option<BrokerAuth>,
     /// Authorizes administrative writes, if ACL is enabled.
@@ -73,6 +77,8 @@ impl State {
             gateways: Mutex::default(),
             masters: Mutex::default(),
             tools: Tools::default(),
+            missing_routes: MissingRoutes::default(),
+            rejections: Rejections::default(),
             broker_auth,
             access,
             order_message_enable,

@@ -14,6 +14,13 @@ pub const LOGS: &str = "HOTFIRE_LOGS";
 /// name server computes this namespace for each request.
 pub const MASTERS: &str = "HOTFIRE_MASTERS";
 
+/// The findings about the clients that fail at the name server, in the form of a broker's statistics
+/// `finding.N.kind`, `name`, `detail` and `fix`. The name server computes this namespace for each request.
+pub const REJECTIONS: &str = "HOTFIRE_REJECTIONS";
+
+/// The field of a gRPC endpoint's request for a route. The endpoint counts its clients' failures itself.
+pub const ENDPOINT_FIELD: &str = "hotfireEndpoint";
+
 /// The field of `REGISTER_BROKER` with a master's [`KnownLog`]. A rejection has the later epoch's.
 pub const LOG_FIELD: &str = "hotfireLog";
 

@@ -100,6 +100,9 @@ pub(crate) async fn drive(stream: Stream, ordinary: Ordinary, frame_budget: Arc<
         End::InvalidData(_) | End::Http2 { .. } => {
             tracing::warn!(%peer, %local, "connection closed: {end}")
         }
+        End::Io(error) if runtime::HandshakeError::is_source_of(error) => {
+            service.tls_failed(&connection, error);
+        }
         _ => tracing::debug!(%peer, %local, "connection closed: {end}"),
     }
     driver.shared.fail(&end.to_string());

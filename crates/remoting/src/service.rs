@@ -78,6 +78,9 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Called before [`Service::closed`] if the TLS handshake of an accepted connection has failed.
+    fn tls_failed(&self, _connection: &Connection, _error: &std::io::Error) {}
+
     /// Called after the connection has ended and its pending requests have failed.
     fn closed(&self, _connection: &Connection) {}
 }

@@ -21,7 +21,7 @@ pub use clock::{Clock, ClockBackend, Monotonic};
 pub use disk::{
     Disk, DiskBackend, DiskLock, DiskSpace, Entry, EntryKind, SegmentBackend, SegmentFile,
 };
-pub use net::{Listener, ListenerBackend, Net, NetBackend, Stream, StreamBackend};
+pub use net::{HandshakeError, Listener, ListenerBackend, Net, NetBackend, Stream, StreamBackend};
 pub use rng::Rng;
 pub use task::{Task, TaskBackend, Tasks};
 pub use timeout::Elapsed;

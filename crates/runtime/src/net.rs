@@ -11,6 +11,30 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::Boxed;
 
+/// The source of a read error of an accepted stream whose TLS handshake has failed.
+#[derive(Debug)]
+pub struct HandshakeError(String);
+
+impl HandshakeError {
+    /// Returns the error of the failed read.
+    pub fn into_io(kind: io::ErrorKind, cause: impl ToString) -> io::Error {
+        io::Error::new(kind, Self(cause.to_string()))
+    }
+
+    /// Returns true if `error` is a result of [`HandshakeError::into_io`].
+    pub fn is_source_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|source| source.is::<Self>())
+    }
+}
+
+impl std::fmt::Display for HandshakeError {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for HandshakeError {}
+
 /// The interface that a runtime implementation provides for [`Net`].
 pub trait NetBackend: Send + Sync {
     /// See [`Net::listen`].

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-use runtime::{Boxed, Stream, StreamBackend};
+use runtime::{Boxed, HandshakeError, Stream, StreamBackend};
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -84,11 +84,11 @@ impl MaybeTlsStream {
             let read = into.filled()[before..].to_vec();
             into.set_filled(before);
             let handshake = accept(Replayed { read, at: 0, stream }, ready, is_open);
-            self.state = State::Handshaking(Box::pin(handshake));
+            self.state = State::Handshaking(Box::pin(async { handshake.await.map_err(failed) }));
         } else if ready.mode == Mode::Enforcing && !is_open {
             into.set_filled(before);
             let why = "rejected a plaintext connection: this server requires TLS";
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
+            return Poll::Ready(Err(HandshakeError::into_io(io::ErrorKind::InvalidData, why)));
         } else {
             self.state = State::Plain(stream);
         }
@@ -177,6 +177,18 @@ async fn accept(
     let offers_http2 = start.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == HTTP2));
     let config = if offers_http2 && !is_open { &ready.http2_server } else { &ready.server };
     start.into_stream(config.clone()).await.map(TlsStream::from)
+}
+
+/// Marks the error of an accepted connection's handshake. Some clients close the connection without
+/// an alert if they reject the certificate.
+fn failed(error: io::Error) -> io::Error {
+    match error.kind() {
+        kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+            let cause = "the client abandoned the handshake, so it may not trust the certificate";
+            HandshakeError::into_io(kind, cause)
+        }
+        kind => HandshakeError::into_io(kind, error),
+    }
 }
 
 impl StreamBackend for MaybeTlsStream {

@@ -2,7 +2,7 @@
 
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
-use crate::history::{CANARY_GROUP, Finding};
+use crate::history::{CANARY_GROUP, CANARY_TOPIC, Finding};
 use crate::invariant::Rule;
 use crate::ledger::Entry;
 use crate::prelude::*;
@@ -45,9 +45,12 @@ const OF_GROUPS: &[&str] = &[
     "messages-skipped",
     "queue-blocked-by-filter",
     "queue-blocked-by-message",
+    "queue-overloaded",
     "queue-without-owner",
     "subscriptions-differ",
 ];
+/// The findings about the producers of a topic, which send invalid messages on purpose.
+const OF_PRODUCERS: &[&str] = &["sends-rejected", "topic-missing"];
 
 pub(super) const RULE: Rule = Rule(&CLAIM, on_model);
 
@@ -57,7 +60,7 @@ const CLAIM: Claim = Claim {
     source: "operators ignore a check that reports a healthy cluster",
     limits: "A cluster is settled 45 s after its last fault, or after 10 s if it has converged. \
              A warning about a filling disk must be true. \
-             The groups other than the canary's are not checked.",
+             The groups and producers other than the canary's are not checked.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -87,6 +90,7 @@ fn has_filling_disk(model: &Model<'_>, sample: &Sample<'_>, finding: &Finding) -
 fn awaits_operator(finding: &Finding) -> bool {
     AWAIT_OPERATOR.contains(&finding.kind)
         || OF_GROUPS.contains(&finding.kind) && finding.name != CANARY_GROUP
+        || OF_PRODUCERS.contains(&finding.kind) && finding.name != CANARY_TOPIC
 }
 
 /// Returns true if every server was running during the check, and remembered no fault.

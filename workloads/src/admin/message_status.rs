@@ -56,6 +56,12 @@ pub(super) async fn follow_messages(cx: &Context<'_>) -> Step {
     cx.check("the lookup by key", look_up(cx, Term::Key(name)).await?, expected)?;
     let id = cx.pick(&[format!("{name}-failed"), failed.field("msgId")?.to_owned()]);
     cx.check("the lookup by ID", look_up(cx, Term::IdOrKey(&id)).await?, [retrying])?;
+    session
+        .query(Code::INVOKE_BROKER_TO_RESET_OFFSET, json!({ "timestamp": 0, "offset": 4 }))
+        .await?;
+    let after_reset = look_up(cx, Term::Key(name)).await?;
+    let statuses = Vec::from_iter(after_reset.iter().skip(3).map(|summary| summary[2].clone()));
+    cx.check("the statuses after a reset", statuses, ["consumed", "skipped"])?;
 
     for message in pending {
         let fields = json!({ "topic": message["topic"], "recallHandle": message["recallHandle"] });

@@ -31,6 +31,7 @@ mod pop;
 mod previews;
 mod queues;
 mod recreation;
+mod rejections;
 mod replica_pulls;
 mod resends;
 mod revocation;
@@ -238,6 +239,8 @@ impl Operator {
             Procedure::FailedBacklog => cx.run(pop::exhaustion::fail_backlog(cx)),
             Procedure::Silence => cx.run(pop::exhaustion::ignore_messages(cx)),
             Procedure::IdleQueue => cx.run(pop::idle::revisit_queue(cx)),
+            Procedure::Rejections => cx.run(rejections::keep_failing(cx)),
+            Procedure::OverloadedQueue => cx.run(rejections::overload_queue(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),

@@ -106,6 +106,10 @@ pub enum Procedure {
     Silence,
     /// Pops a queue again that receives no further message.
     IdleQueue,
+    /// Repeats a send that is denied or invalid, and reads the findings.
+    Rejections,
+    /// Consumes one queue more slowly than it grows.
+    OverloadedQueue,
 }
 
 impl Procedure {
@@ -183,6 +187,9 @@ impl Procedure {
         Self::FailedBacklog,
         Self::Silence,
         Self::IdleQueue,
+        Self::Rejections,
+        Self::Rejections,
+        Self::OverloadedQueue,
     ];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not

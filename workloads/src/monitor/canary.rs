@@ -16,7 +16,7 @@ use runtime::sync::Mutex;
 use crate::attempts::Attempts;
 use crate::stage::Stage;
 
-pub(super) const TOPIC: &str = "Canary";
+pub(super) const TOPIC: &str = invariants::history::CANARY_TOPIC;
 /// The producer number in the identities of the messages. No other producer uses it.
 const PRODUCER: u32 = 890_000;
 const SEND_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use runtime::{Monotonic, Tasks};
 
 use crate::base::chaos::handle::Chaos;
 use crate::base::counters::group_events::Hindrance;
+use crate::base::counters::rejected;
 use crate::base::{Limiter, Permit, Refusal};
 use crate::commit::StateLog;
 use crate::handlers::write_names::Originals;
@@ -26,7 +27,6 @@ use crate::services::consume::new_groups::NewGroups;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::decommission::Decommission;
 use crate::services::diagnosis::service::Diagnoses;
-use crate::services::diagnosis::startup_denials::StartupDenials;
 use crate::services::foreign::dispatch::Dispatcher;
 use crate::services::foreign::transfer::Transfers;
 use crate::services::health::watch::Health;
@@ -61,7 +61,6 @@ pub(crate) struct Shared {
     pub(crate) access: Option<Arc<Access>>,
     /// The log and counters of denied requests and administrative changes.
     pub(crate) audit: Audit,
-    pub(crate) startup_denials: StartupDenials,
     /// The connected producers and consumers.
     pub(crate) clients: Arc<ClientRegistry>,
     /// The groups that have recently started to consume a topic.
@@ -229,7 +228,7 @@ impl Context {
         }
     }
 
-    /// Logs a denied request, and remembers it for the diagnosis of the consumer's group.
+    /// Logs a denied request, and counts it for the findings of its group or its account.
     pub(crate) fn record_denial(
         &self,
         peer: SocketAddr,
@@ -243,10 +242,12 @@ impl Context {
         self.shared.audit.record_denial(at, peer, request, denied);
         let mut groups = consumer_groups(request);
         // A tool reports the denial to its user, and no application is stuck.
-        groups.retain(|group| !message::group::treatment(group).is_browsing);
+        let is_tool = |group: &String| message::group::treatment(group).is_browsing;
+        let is_browsing = groups.iter().any(is_tool);
+        groups.retain(|group| !is_tool(group));
         groups.retain(|group| self.tables.group(group).is_some());
-        if groups.is_empty() && request.ext_fields.get(grpc::STARTUP_FIELD).is_some() {
-            self.shared.startup_denials.record(at, peer.ip(), denied);
+        if groups.is_empty() && !is_browsing {
+            rejected::record_denial(&self.machine.rejections, (at, peer.ip()), request, denied);
         }
         for group in groups {
             let cause = format!(

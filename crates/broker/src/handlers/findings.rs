@@ -2,6 +2,7 @@
 
 use acl::Principal;
 use protocol::certificate;
+use rejections::{Cause, Report, Source};
 
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
@@ -41,8 +42,8 @@ pub(crate) async fn collect(cx: &Context, reader: &Reader<'_>) -> Vec<Finding> {
     findings.extend(health::disk_space::filling(cx, may_get_cluster));
     let is_visible = |group: &str| reader.may(|account| account.may_list_findings(group));
     findings.extend(health::disk_space::losses(cx, is_visible));
+    findings.extend(rejected_clients(cx, reader));
     if may_get_cluster {
-        findings.extend(cx.shared.startup_denials.findings(cx.clock.monotonic()));
         // Every client registers with the leader, so followers would only repeat the finding.
         let namespaces = cx.clients.namespaces.finding(cx.clock.monotonic());
         findings.extend(namespaces.filter(|_| cx.is_leader()));
@@ -50,6 +51,16 @@ pub(crate) async fn collect(cx: &Context, reader: &Reader<'_>) -> Vec<Finding> {
     let expiry_ms = cx.config().certificate_expiry.as_ref().and_then(|expiry| expiry.at_ms());
     findings.extend(expiry_ms.and_then(|at_ms| expiring_certificate(at_ms, cx.clock.now_ms())));
     findings
+}
+
+/// Returns the findings about the applications of `reader` whose requests keep failing.
+fn rejected_clients(cx: &Context, reader: &Reader<'_>) -> impl Iterator<Item = Finding> {
+    let is_shown = |cause: Cause, Source { account, topic, .. }: &Source| {
+        let is_repaired = cause == Cause::MissingTopic && cx.tables.topic(topic).is_some();
+        !is_repaired && reader.may(|reader| reader.may_list_rejections(account, topic))
+    };
+    let reports = cx.machine.rejections.reports(cx.clock.monotonic(), is_shown).into_iter();
+    reports.map(|Report { kind, name, detail, fix, .. }| Finding { kind, name, detail, fix })
 }
 
 fn expiring_certificate(at_ms: u64, now_ms: u64) -> Option<Finding> {

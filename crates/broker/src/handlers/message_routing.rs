@@ -6,8 +6,9 @@
 
 use message::record::View;
 use message::{PhysicalOffset, property, topic};
-use protocol::body::PopHistory;
+use protocol::body::{PopEvent, PopHistory};
 use serde::Serialize;
+use state::queue_key;
 use store::QueryRequest;
 
 use crate::base::Refusal;
@@ -15,6 +16,7 @@ use crate::base::properties::text_of;
 use crate::handlers::context::Context;
 use crate::handlers::progress::unconsumed;
 use crate::handlers::query::BUCKET_WAIT_MAX;
+use crate::log::resets::Skip;
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::consume::filtered_read::{matches, records};
 use crate::services::pop::backlog;
@@ -49,6 +51,34 @@ struct Retry {
     failures: u32,
     is_transferred: bool,
     history: PopHistory,
+}
+
+/// An offset reset that has skipped the message, or may have.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Reset {
+    /// The time of the reset, or `None` if its effect is unknown.
+    at_ms: Option<u64>,
+    /// The POP events of the message before the reset.
+    events: Vec<PopEvent>,
+}
+
+/// Returns the reset that concerns the message with this queue offset and log offset.
+pub(super) fn reset_of(
+    cx: &Context,
+    queue: &GroupQueue<'_>,
+    offset: u64,
+    position: u64,
+) -> Option<Reset> {
+    let key = queue_key(queue.topic, queue.group, queue.queue_id as i32);
+    let skip = cx.machine.resets.lock().skip_of(&key, offset, position)?;
+    let Skip::At { time_ms, pop_generation } = skip else {
+        return Some(Reset { at_ms: None, events: Vec::new() });
+    };
+    let popped = cx.as_leader().zip(pop_generation);
+    let events =
+        popped.map(|(leader, generation)| leader.pops.history.events_of(generation, offset));
+    Some(Reset { at_ms: Some(time_ms), events: events.unwrap_or_default() })
 }
 
 /// Returns the state and the recent deliveries of the message at `offset`.

@@ -61,5 +61,6 @@ pub(crate) async fn history(cx: &Context, request: &RemotingCommand) -> HandlerR
     let routing = Box::pin(message_routing::describe(cx, &queue, PhysicalOffset(position))).await?;
     let mut body = json!(history);
     body["routing"] = json!(routing);
+    body["routing"]["reset"] = json!(message_routing::reset_of(cx, &queue, offset, position));
     Ok(success(request).with_body(body.to_string()).into())
 }

@@ -10,6 +10,7 @@ use protocol::header::PopMessageRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
 
+use crate::base::counters::rejected;
 use crate::base::{BrokerConfig, HandlerResult, Refusal};
 use crate::handlers::authorize::{Grant, authorize, deny};
 use crate::handlers::context::Context;
@@ -438,6 +439,9 @@ async fn execute(
         let outcome = result.as_ref().map_or_else(|it| it.code, |it| it.command.response_code());
         cx.shared.audit.record_change(cx.clock.monotonic(), (account, peer), request, outcome);
     }
+    if acl::Permission::for_code(code) == acl::Permission::Publish {
+        count_rejection(cx, connection, request, &result);
+    }
     if request.is_oneway() {
         if let Err(refusal) = result {
             tracing::debug!(%code, %peer, ?refusal, "oneway request failed");
@@ -448,6 +452,23 @@ async fn execute(
         return None;
     }
     Some(result.unwrap_or_else(|refusal| refusal.reply_to(request).into()))
+}
+
+/// Counts a send that has failed, also if it is oneway.
+fn count_rejection(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    result: &HandlerResult,
+) {
+    let origin = (cx.clock.monotonic(), connection.client_addr().ip());
+    let count = |response: &RemotingCommand| {
+        rejected::record_response(&cx.machine.rejections, origin, request, response);
+    };
+    match result {
+        Ok(reply) => count(&reply.command),
+        Err(refusal) => count(&refusal.reply_to(request)),
+    }
 }
 
 /// Serves a request that a tool has also sent directly to this leader.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use protocol::body::TopicConfig;
+use rejections::Rejections;
 use runtime::sync::{Mutex, Stop, Watermark};
 use state::{Change, Effect, Effects, Hold, QueueTable, Record, State, UNKNOWN, queue_key};
 use store::QueueStarts;
@@ -18,6 +19,7 @@ use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::local_offsets::{LocalOffsets, PendingCommits};
+use crate::log::resets::Resets;
 
 /// The number of changes that are remembered for incremental registrations.
 const RECENT_MAX: usize = 1_024;
@@ -95,6 +97,8 @@ pub(crate) struct Machine {
     pub(crate) trusted_time: TrustedTime,
     pub(crate) retention_inputs: Mutex<RetentionInputs>,
     pub(crate) group_events: GroupEvents,
+    pub(crate) rejections: Arc<Rejections>,
+    pub(crate) resets: Mutex<Resets>,
     /// The client addresses of the followers to which this leader fails to connect, by broker ID.
     pub(crate) blocked_followers: Mutex<std::collections::BTreeMap<i64, String>>,
     /// Serializes a leader's changes of retention times and holds, and counts them.
@@ -214,6 +218,9 @@ impl Machine {
         let mut drops_pop_state = false;
         for change in changes {
             let pops = (!matches!(change, Change::Pop(_))).then(|| state.offsets.pops.clone());
+            if let Change::Reset(reset) = change {
+                self.resets.lock().record(&state.offsets, reset, time_ms);
+            }
             let record = Record::new(change, offset, time_ms);
             effects.extend(state.apply(&record));
             drops_pop_state |= pops.is_some_and(|pops| !pops.ptr_eq(&state.offsets.pops));
@@ -242,7 +249,10 @@ impl Machine {
                     local.reset(key, offset)
                 }
                 Effect::ResetEnded(key) => _ = local.redirected.remove(&key),
-                Effect::OffsetsDeleted(scope) => local.delete(scope),
+                Effect::OffsetsDeleted(scope) => {
+                    self.resets.lock().delete(scope);
+                    local.delete(scope)
+                }
             }
         }
         if state.overrides.decommission_state() != self.state().overrides.decommission_state() {
@@ -259,6 +269,7 @@ impl Machine {
 
     /// Replaces the whole state. The caller must hold the applier's cursor.
     pub(crate) fn install(&self, state: State, lineage: Lineage) {
+        *self.resets.lock() = Resets::after(&state.offsets);
         self.publish(|current| *current = state);
         *self.lineage.lock() = lineage;
     }

@@ -22,6 +22,7 @@ pub(crate) mod local_offsets;
 pub(crate) mod machine;
 pub(crate) mod mark;
 pub(crate) mod replica;
+pub(crate) mod resets;
 pub(crate) mod retention;
 pub(crate) mod system_topics;
 pub(crate) mod tier;

@@ -133,8 +133,8 @@ impl Replica {
     /// Returns the commands that make a new store accept sends.
     pub(crate) fn unrestored_fix(&self) -> String {
         format!(
-            "stop the broker, and mount its volume or run `hotfire store restore --take-over` on an \
-             empty directory. To continue without those messages, run `hotfire tier new-history {}`",
+            "stop the broker, and mount its volume or run `hotfire store restore -c FILE --data DIR \
+             --take-over` on an empty directory. To continue without those messages, run `hotfire tier new-history {}`",
             self.name
         )
     }

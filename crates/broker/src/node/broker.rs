@@ -620,7 +620,6 @@ async fn open_shared(
         failure: Watermark::default(),
         access,
         audit: Audit::default(),
-        startup_denials: Default::default(),
         clients: Arc::default(),
         new_groups: Arc::default(),
         send_limiter: Limiter::named("send permits", config.sends_in_flight_max),

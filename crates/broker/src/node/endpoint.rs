@@ -8,6 +8,7 @@ use acl::{Authorizer, Denial};
 use grpc::proto::Method;
 use grpc::{Host, HostConnection, Leader, Server, ServerConfig};
 use protocol::{ExtFields, RemotingCommand};
+use rejections::Rejections;
 use remoting::{Connection, LocalConnector, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
 use runtime::{Boxed, Runtime, Tasks};
@@ -129,6 +130,10 @@ impl Host for BrokerHost {
 
     fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial) {
         audit_denial(&self.service.context(), peer, request, denied);
+    }
+
+    fn rejections(&self) -> Arc<Rejections> {
+        self.service.context().machine.rejections.clone()
     }
 
     fn record_call(&self, method: Method, status: &'static str, took: Duration) {

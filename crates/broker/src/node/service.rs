@@ -61,6 +61,11 @@ impl Service for BrokerService {
         self.context().shared.grpc.get().map(|grpc| grpc.port)
     }
 
+    fn tls_failed(&self, connection: &Connection, error: &std::io::Error) {
+        let cx = self.context();
+        cx.machine.rejections.record_handshake(cx.clock.monotonic(), connection.peer_addr(), error);
+    }
+
     fn closed(&self, connection: &Connection) {
         let cx = self.context();
         cx.remove_connection(connection.id());

@@ -85,6 +85,13 @@ impl DeadLetter {
     }
 }
 
+/// The dead letters that a limited read returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Oldest,
+    Newest,
+}
+
 impl Client {
     /// Returns up to `count_max` of a group's most recent dead letters, oldest first.
     ///
@@ -95,6 +102,27 @@ impl Client {
         &self,
         group: &str,
         count_max: u32,
+    ) -> Result<Vec<DeadLetter>, ClientError> {
+        self.read_dead_letters(group, count_max, End::Newest).await
+    }
+
+    /// Returns up to `count_max` of a group's oldest dead letters, oldest first.
+    ///
+    /// # Errors
+    /// See [`Client::dead_letters`].
+    pub async fn oldest_dead_letters(
+        &self,
+        group: &str,
+        count_max: u32,
+    ) -> Result<Vec<DeadLetter>, ClientError> {
+        self.read_dead_letters(group, count_max, End::Oldest).await
+    }
+
+    async fn read_dead_letters(
+        &self,
+        group: &str,
+        count_max: u32,
+        wanted: End,
     ) -> Result<Vec<DeadLetter>, ClientError> {
         let topic = topic::dead_letter(group);
         let mut consumer = PullConsumer::new(self, GROUP)?;
@@ -119,8 +147,11 @@ impl Client {
             let end = consumer.max_offset(queue).await?;
             let marks = self.marks_of(queue).await?.unwrap_or_default();
             let count = u64::from(count_max) + marks.count_deleted(0..end.0);
-            let newest = QueueOffset(end.0.saturating_sub(count));
-            let mut from = consumer.min_offset(queue).await?.max(newest);
+            let first = consumer.min_offset(queue).await?;
+            let (mut from, end) = match wanted {
+                End::Newest => (first.max(QueueOffset(end.0.saturating_sub(count))), end),
+                End::Oldest => (first, end.min(QueueOffset(first.0 + count))),
+            };
             while from < end {
                 let pulled = consumer.pull(queue, from, PULL_BATCH_SIZE, &options).await?;
                 if pulled.status == PullStatus::NoNewMessage {
@@ -133,6 +164,9 @@ impl Client {
             }
         }
         dead.sort_by_key(|letter| letter.message.store_timestamp);
+        if wanted == End::Oldest {
+            dead.truncate(count_max as usize);
+        }
         let surplus = dead.len().saturating_sub(count_max as usize);
         let (queues, mut messages): (Vec<_>, Vec<_>) =
             dead.drain(surplus..).map(|letter| (letter.queue, letter.message)).unzip();

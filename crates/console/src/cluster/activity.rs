@@ -56,7 +56,7 @@ impl Cluster {
     async fn fetch_activity(self: Arc<Self>, last: Option<Arc<Activity>>) -> Activity {
         let (all, last) = (self.topics().await, last.unwrap_or_default());
         let now = self.clock.monotonic();
-        let (mut topics, _, _) = self.count_messages(all.list.iter().collect()).await;
+        let (mut topics, foreign_topics, _) = self.count_messages(all.list.iter().collect()).await;
         let interval = last.sampled_at.map(|at| now.since(at));
         if let Some(interval) = interval.filter(|it| !it.is_zero() && *it <= SAMPLE_AGE_MAX) {
             for (name, topic) in &mut topics {
@@ -66,7 +66,7 @@ impl Cluster {
                 topic.rate = stored.map(|stored| stored as f64 / interval.as_secs_f64());
             }
         }
-        Activity { topics, sampled_at: Some(now) }
+        Activity { topics, foreign_topics, sampled_at: Some(now) }
     }
 
     /// Returns the activity of each topic whose brokers all responded, the topics whose statistics

@@ -211,6 +211,8 @@ impl TopicActivity {
 #[derive(Default)]
 pub(crate) struct Activity {
     pub(crate) topics: BTreeMap<String, TopicActivity>,
+    /// The topics whose statistics the account may not read, so that their pages are denied.
+    pub(crate) foreign_topics: BTreeSet<String>,
     pub(super) sampled_at: Option<Monotonic>,
 }
 

@@ -1,6 +1,8 @@
 //! The alerts about a cluster: the findings of the client's health check, and storage problems.
 
-use hotfire_client::health::{self, Kind};
+use std::collections::BTreeMap;
+
+use hotfire_client::health::{self, Kind, Survey};
 use serde::Serialize;
 
 use super::finding_text::{ChineseAdvice, chinese_advice, restore_advice, title};
@@ -28,6 +30,7 @@ impl Severity {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Alert {
     pub(crate) severity: Severity,
     /// A stable identifier for the type of the problem.
@@ -36,6 +39,11 @@ pub(crate) struct Alert {
     /// The console page with the details.
     pub(crate) link: String,
     pub(crate) finding: Option<Finding>,
+    /// The index of the alert that explains this alert, and whose remedy applies instead.
+    pub(crate) symptom_of: Option<usize>,
+    /// True if the alert results from a comparison between the brokers.
+    #[serde(skip)]
+    pub(crate) is_difference: bool,
 }
 
 pub(super) fn alert(
@@ -44,7 +52,8 @@ pub(super) fn alert(
     message: Text,
     link: impl Into<String>,
 ) -> Alert {
-    Alert { severity, kind, message, link: link.into(), finding: None }
+    let link = link.into();
+    Alert { severity, kind, message, link, finding: None, symptom_of: None, is_difference: false }
 }
 
 /// A finding as `hotfire cluster check` reports it.
@@ -57,6 +66,8 @@ pub(crate) struct Finding {
     pub(crate) fix: String,
     #[serde(skip)]
     pub(crate) advice: Option<ChineseAdvice>,
+    #[serde(skip)]
+    source: health::Finding,
 }
 
 /// Returns the alerts about the availability, storage and consumers of all brokers, or only of the
@@ -102,8 +113,23 @@ pub(super) async fn cluster_alerts(
         let severity = if error.is_denied() { Severity::Info } else { Severity::Warning };
         alerts.push(alert(severity, "incomplete", message, "/groups"));
     }
-    alerts.sort_by_key(|alert| alert.severity);
+    arrange(&mut alerts, &brokers.survey);
     alerts
+}
+
+/// Sorts the alerts by severity, and links each symptom to its cause.
+pub(super) fn arrange(alerts: &mut [Alert], survey: &Survey) {
+    alerts.sort_by_key(|alert| alert.severity);
+    let mut indexes = BTreeMap::new();
+    for (index, alert) in alerts.iter_mut().enumerate() {
+        alert.symptom_of = None;
+        indexes.extend(alert.finding.as_ref().map(|finding| (finding.source.clone(), index)));
+    }
+    for incident in survey.incidents(&Vec::from_iter(indexes.keys().cloned())) {
+        for symptom in &incident.symptoms {
+            alerts[indexes[symptom]].symptom_of = Some(indexes[&incident.cause]);
+        }
+    }
 }
 
 /// Returns one alert for each group and kind. The group's page lists all affected queues.
@@ -124,7 +150,8 @@ fn group_alerts(mut findings: Vec<&health::Finding>) -> Vec<Alert> {
 /// Returns the alerts for the sorted `findings` of a comparison between the brokers.
 pub(super) fn difference_alerts(findings: &[health::Finding]) -> Vec<Alert> {
     let alerts = findings.chunk_by(|one, other| one.kind == other.kind).flat_map(|similar| {
-        summarize(similar.iter().map(finding_alert).collect(), "/brokers", |count| {
+        let describe = |finding| Alert { is_difference: true, ..finding_alert(finding) };
+        summarize(similar.iter().map(describe).collect(), "/brokers", |count| {
             t!(
                 "`hotfire cluster check` lists {count} more differences of this kind.",
                 "另有 {count} 处同类差异，可用 `hotfire cluster check` 查看。"
@@ -138,9 +165,9 @@ fn finding_alert(finding: &health::Finding) -> Alert {
     let health::Finding { kind, broker, name, detail, fix, .. } = finding.clone();
     let message = title(kind, &broker, &name);
     let advice = if finding.needs_restore() {
-        Some(restore_advice())
+        Some(restore_advice(&fix))
     } else {
-        chinese_advice(kind, &broker, &name)
+        chinese_advice(kind, &broker, &name, &fix)
     };
     let category = match kind {
         _ if kind.is_about_consumers() => "consumption",
@@ -161,6 +188,9 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         | Kind::GatewayNotReady
         | Kind::GatewayRejected
         | Kind::GatewayLacksBroker => "gateway",
+        Kind::TopicMissing | Kind::SendsRejected | Kind::SendsFailing | Kind::HandshakesFailing => {
+            "client"
+        }
         Kind::TierFailing | Kind::TierConflict => "tier",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
@@ -177,7 +207,8 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::GroupDiffers => link("/group", &[("name", &name)]),
         _ => link("/broker", &[("name", &broker)]),
     };
-    let finding = Some(Finding { kind: kind.name(), broker, name, detail, fix, advice });
+    let source = finding.clone();
+    let finding = Some(Finding { kind: kind.name(), broker, name, detail, fix, advice, source });
     Alert { finding, ..alert(Severity::of(kind), category, message, page) }
 }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use hotfire_client::lookup::Lookup;
 use hotfire_client::{DeadLetter, Master};
@@ -19,6 +20,8 @@ use crate::locale::Text;
 
 /// The number of most recent dead letters that are listed, and the maximum number per action.
 pub(crate) const SHOWN_MAX: usize = 200;
+/// The time after which [`retry_all`] starts no further batch, so that a proxy does not time out.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Serialize)]
 #[serde(untagged)]
@@ -30,7 +33,14 @@ pub(crate) enum DeadLetters {
         list: Paged<DeadLetterQueue>,
     },
     /// The newest dead letters of one group, newest first.
-    Messages { warnings: Vec<Text>, group: String, items: Vec<MessageInfo> },
+    Messages {
+        warnings: Vec<Text>,
+        group: String,
+        items: Vec<MessageInfo>,
+        /// The number of all dead letters of the group, if it is known.
+        #[serde(skip)]
+        total: Option<i64>,
+    },
 }
 
 #[derive(Serialize)]
@@ -60,7 +70,11 @@ pub(crate) async fn list(cx: &Context) -> Result<DeadLetters> {
         dead_letter_status: marks.get(queue).map(|marks| marks.status(message.queue_offset.0)),
         ..MessageInfo::new(&queue.broker_name, message, false)
     });
-    Ok(DeadLetters::Messages { warnings, group: group.to_owned(), items: items.collect() })
+    let total = match letters.len() {
+        count if count < SHOWN_MAX => Some(count as i64),
+        _ => cx.cluster.backlog().await.dead_letters.get(group).map(|queue| queue.messages),
+    };
+    Ok(DeadLetters::Messages { warnings, group: group.to_owned(), items: items.collect(), total })
 }
 
 async fn list_groups(cx: &Context) -> Result<DeadLetters> {
@@ -154,6 +168,66 @@ pub(crate) async fn retry(cx: &Context) -> Result<Outcome> {
     let failed = result.failed.map(|(id, error)| (id, error.into()));
     Ok(finish(cx, group, (count, message), result.without_origin, failed)?
         .with("repeated", repeated))
+}
+
+/// Redelivers all dead letters to their group and deletes them, as `hotfire dlq retry --all --delete`
+/// does. It works in batches, oldest first, and omits the dead letters that arrive meanwhile.
+pub(crate) async fn retry_all(cx: &Context) -> Result<Outcome> {
+    let group = cx.fields.required("group")?;
+    let deadline = cx.cluster.clock.monotonic() + RETRY_TIME_MAX;
+    let client = &cx.cluster.client;
+    let newest = client.dead_letters(group, 1).await?;
+    if newest.is_empty() && !client.admin().group_exists(group).await? {
+        return Err(groups::not_found(cx, group).await);
+    }
+    let until_ms = newest.first().map(|letter| letter.message.store_timestamp);
+    let mut count = 0;
+    let mut is_complete = false;
+    while !is_complete && cx.cluster.clock.monotonic() < deadline {
+        let retried = retry_oldest(cx, group, until_ms).await;
+        cx.cluster.invalidate_groups();
+        let retried = retried.map_err(|error| {
+            error.context(t!(
+                "failed to retry all dead letters (retried and deleted before the failure: {count})",
+                "未能重试全部死信（此前已重试并删除 {count} 条）"
+            ))
+        })?;
+        count += retried;
+        is_complete = retried == 0;
+    }
+    let mut message = t!(
+        "Messages retried and deleted: {count}. Only {group} receives them.",
+        "已重试并删除 {count} 条死信，只有 {group} 会收到。"
+    );
+    if !is_complete {
+        message = t!(
+            "{message} The time limit was reached, so repeat the action for the others.",
+            "{message}已达到时间上限，请再次执行以处理其余死信。"
+        );
+    }
+    let outcome = Outcome::new(message, link("/dead-letters", &[("group", group)]));
+    Ok(outcome.with("count", count).with("complete", is_complete))
+}
+
+/// Retries and deletes one batch of the dead letters that were stored until `until_ms`. Returns its size.
+async fn retry_oldest(cx: &Context, group: &str, until_ms: Option<u64>) -> Result<usize> {
+    let client = &cx.cluster.client;
+    let mut letters = client.oldest_dead_letters(group, SHOWN_MAX as u32).await?;
+    letters.retain(|letter| Some(letter.message.store_timestamp) <= until_ms);
+    if let Some(letter) = letters.iter().find(|letter| letter.origin().is_none()) {
+        let id = letter.message.message_id();
+        return Err(Error::conflict(t!(
+            "the original topic of {id} is unknown",
+            "{id} 的原主题未知"
+        ))
+        .hint(t!("Delete that dead letter, and try again.", "请删除这条死信后重试。")));
+    }
+    client.check_dead_letter_deletion(&letters).await?;
+    let result = client.admin().retry_dead_letters(&letters).await?;
+    // A repetition of the action must not redeliver the messages before a failure.
+    let done = &letters[..result.retried + result.repeated];
+    client.delete_dead_letters(done).await?;
+    result.failed.map_or(Ok(done.len()), |(_, error)| Err(error.into()))
 }
 
 /// Deletes the selected dead letters, and the older dead letters of their queues.

@@ -52,7 +52,7 @@ impl Problem {
             severity: kind.map_or(Severity::Warning, Severity::of),
             title: kind
                 .map_or_else(|| Text::verbatim(&finding.kind), |kind| title(kind, broker, group)),
-            advice: kind.and_then(|kind| chinese_advice(kind, broker, group)),
+            advice: kind.and_then(|kind| chinese_advice(kind, broker, group, &finding.fix)),
             finding,
         }
     }

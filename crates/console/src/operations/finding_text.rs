@@ -2,7 +2,7 @@
 
 use hotfire_client::health::Kind;
 
-use super::cluster_advice;
+use super::{cluster_advice, command_advice};
 use crate::locale::Text;
 
 /// The cause and the remedy of a finding in Chinese. Brokers report both only in English.
@@ -132,8 +132,28 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             t!("Most deliveries to group {name} fail.", "消费者组 {name} 的大部分消息消费失败。")
         }
         Kind::ClientDenied => t!(
-            "{broker} ({name}) has denied a starting gRPC client.",
-            "{broker}（{name}）拒绝了正在启动的 gRPC 客户端。"
+            "{broker} denies an application's requests ({name}).",
+            "{broker} 正在拒绝应用的请求（{name}）。"
+        ),
+        Kind::TopicMissing => {
+            t!("An application uses the missing topic {name}.", "有应用在使用不存在的主题 {name}。")
+        }
+        Kind::SendsRejected => t!(
+            "{broker} rejects the messages of a producer ({name}).",
+            "{broker} 正在拒绝生产者的消息（{name}）。"
+        ),
+        Kind::SendsFailing => {
+            t!(
+                "Sends to {broker} keep failing ({name}).",
+                "发往 {broker} 的消息持续失败（{name}）。"
+            )
+        }
+        Kind::HandshakesFailing => {
+            t!("TLS handshakes keep failing ({name}).", "TLS 握手持续失败（{name}）。")
+        }
+        Kind::QueueOverloaded => t!(
+            "The lag of group {name} is growing in one queue.",
+            "消费者组 {name} 的堆积集中在一个队列，且持续增长。"
         ),
         Kind::NamespaceIgnored => t!(
             "{broker} ({name}) ignores the namespaces of its clients.",
@@ -169,8 +189,20 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
     }
 }
 
-/// Returns the advice for a finding.
-pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<ChineseAdvice> {
+/// Returns the advice for a finding, with the commands of its English `fix`.
+pub(super) fn chinese_advice(
+    kind: Kind,
+    broker: &str,
+    name: &str,
+    fix: &str,
+) -> Option<ChineseAdvice> {
+    let mut advice = general_advice(kind, broker, name)?;
+    advice.remedy += &command_advice::in_chinese(kind, fix);
+    Some(advice)
+}
+
+/// Returns the advice that needs no command.
+fn general_advice(kind: Kind, broker: &str, name: &str) -> Option<ChineseAdvice> {
     let advice = |cause: &'static str, remedy: &str| {
         Some(ChineseAdvice { cause, remedy: remedy.to_owned() })
     };
@@ -195,12 +227,9 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
             "使用该 NameServer 的客户端可能找不到这个副本。",
             "请检查 NameServer 是否在运行、网络是否连通，以及 `namesrvAddr` 是否正确。",
         ),
-        Kind::GatewaySilent => advice(
-            "网关已崩溃，或无法连接任何 NameServer。",
-            &format!(
-                "请启动网关或恢复其网络。如果它已下线，请运行 `hotfire cluster forget-gateway '{name}'`。"
-            ),
-        ),
+        Kind::GatewaySilent => {
+            advice("网关已崩溃，或无法连接任何 NameServer。", "请启动网关或恢复其网络。")
+        }
         Kind::GatewayPartitioned => advice(
             "副本仍在运行，但不响应网关。该副本担任领导者时，网关的客户端会受影响。",
             "请向网关放通所有副本的 `listenPort`。",
@@ -219,27 +248,22 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         ),
         Kind::CertificateExpiring => advice(
             "TLS 证书将在 30 天内过期或已经过期。过期后，校验证书的连接会失败。",
-            "请运行 `hotfire cluster renew`，或替换证书文件。无需重启。",
+            "请续期或替换证书文件，无需重启。",
         ),
         Kind::LostTail => advice(
             "新消息会复用丢失消息的位点。为避免漏消费，超前的消费者会被回退，72 小时后自动结束。",
-            &format!(
-                "如果没有丢失消息，或所有消费者都已恢复消费，可运行 `hotfire broker end-lost-tail {broker}` 提前结束。"
-            ),
+            "通常无需处理。",
         ),
         Kind::DataQuarantined => advice(
             "日志中有一段数据损坏，修复前无法从该副本读取其中的消息。",
             "请启动数据完好的副本以便自动修复，并检查磁盘。损坏范围记录在 `quarantine.json` 中。",
         ),
-        Kind::MessagesWithheld => advice(
-            "主节点离线，从节点无法确定最后一批消息是否已确认。",
-            "请启动主节点，或用 `hotfire replica promote` 提升从节点。",
-        ),
+        Kind::MessagesWithheld => {
+            advice("主节点离线，从节点无法确定最后一批消息是否已确认。", "请启动主节点。")
+        }
         Kind::QueueBlockedByMessage => advice(
             "队首消息反复消费失败或一直未处理完。为保证顺序，后续消息都在等待。",
-            &format!(
-                "请根据消费者日志排查这条消息。如果可以放弃它，请用 `hotfire group reset {name}` 将该队列的位点移到它之后。"
-            ),
+            "请根据消费者日志排查这条消息。",
         ),
         Kind::ListenerHung => advice(
             "消费者已收到消息，但既未确认也未报告失败，消费位点无法推进。",
@@ -249,30 +273,26 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
             "队列中有堆积的消息，但没有消费者在读取。",
             "请确认消费者已启动，且组内所有消费者订阅的主题和队列分配策略一致。",
         ),
-        Kind::GroupPaused => advice(
-            "该组被禁止消费，或其主题不可读。",
-            &format!("请运行 `hotfire group update {name} --enabled`，或恢复主题的读权限。"),
-        ),
+        Kind::GroupPaused => advice("该组被禁止消费，或其主题不可读。", ""),
         Kind::GroupThrottled => advice(
             "最近一分钟内，该组的读取因超出配额而被延迟。",
-            "请在“配额”页面调高或删除相应的读取配额。",
+            "请降低读取速率，或在“配额”页面调高配额。",
         ),
         Kind::GroupFailing => advice(
             "最近的投递中有一半以上消费失败。重试次数用尽后，消息会成为死信。",
-            "请根据消费者日志修复错误，然后检查该组的死信。",
+            "请在重试次数用尽之前，根据消费者日志修复错误。",
         ),
         Kind::ClientDenied => advice(
-            "最近六分钟内，有 gRPC 客户端因密钥错误或权限不足而无法启动。",
-            "请更正客户端的密钥或其账号的权限，然后重启客户端。",
+            "客户端因密钥错误或权限不足而被反复拒绝，或无法启动。",
+            "请更正客户端的密钥或其账号的权限；更换密钥后需重启客户端。",
         ),
         Kind::NamespaceIgnored => advice(
             "`namespaceV2` 和 gRPC 的命名空间不提供隔离，不同命名空间的客户端共用主题和消费者组。",
             "请把命名空间写入主题和消费者组的名称，例如 `prod%Orders`。Remoting 客户端可以改用 `namespace`，它会自动添加该前缀。",
         ),
-        Kind::GroupUnordered => advice(
-            "该组不是顺序消费组，因此其 gRPC 消费者收到的 FIFO 消息可能乱序。",
-            &format!("请运行 `hotfire group update {name} --ordered`，然后重启消费者。"),
-        ),
+        Kind::GroupUnordered => {
+            advice("该组不是顺序消费组，因此其 gRPC 消费者收到的 FIFO 消息可能乱序。", "")
+        }
         Kind::GroupDenied => advice(
             "最近一分钟内，该组有读取请求未通过权限检查。",
             "请检查消费者的密钥，并在“账号”页面授予其对主题和消费者组的 SUB 权限。",
@@ -287,33 +307,41 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         ),
         Kind::QueueBlockedByFilter => advice(
             "队首消息只匹配组内其他消费者的过滤条件，当前消费者停在了它之前。",
-            &format!(
-                "请完成发布，使过滤条件一致。如果可以跳过这类消息，请运行 `hotfire group update {name} --on-mismatch keep`。"
-            ),
+            "请完成或回滚发布，使过滤条件一致。",
         ),
-        Kind::MessagesDropped => advice(
-            "订阅这些消息的过滤条件已有两分钟没有消费者。",
-            &format!(
-                "如果仍需要这些消息，请启动相应的消费者，再用 `hotfire group reset {name}` 回退位点。"
-            ),
+        Kind::MessagesDropped => advice("订阅这些消息的过滤条件已有两分钟没有消费者。", ""),
+        Kind::MessagesSkipped => {
+            advice("顺序消费者或拉取消费者跳过了只有组内其他消费者订阅的消息。", "")
+        }
+        Kind::TopicMissing => {
+            advice("该主题不存在，客户端的请求持续失败。", "请更正客户端使用的主题名称。")
+        }
+        Kind::SendsRejected => advice(
+            "消息的大小、类型或属性不符合要求，或发送速率超出了配额。",
+            "请更正生产者的消息或降低发送速率，必要时调高相应的上限。",
         ),
-        Kind::MessagesSkipped => advice(
-            "顺序消费者或拉取消费者跳过了只有组内其他消费者订阅的消息。",
-            &format!(
-                "请在过滤条件一致后，用 `hotfire group reset {name}` 回到第一条被跳过的消息。设置 `--on-mismatch wait` 可避免再次发生。"
-            ),
+        Kind::SendsFailing => {
+            advice("Broker 过载或无法存储消息。", "请检查该 Broker 的负载、磁盘和日志。")
+        }
+        Kind::HandshakesFailing => advice(
+            "客户端未使用 TLS、不信任集群的证书，或缺少有效的客户端证书。",
+            "请为客户端配置 TLS 和集群当前的 CA，然后重启客户端。",
         ),
-        _ => cluster_advice::in_chinese(kind, broker, name)
+        Kind::QueueOverloaded => advice(
+            "该队列的写入速度超过了消费速度，其堆积占该主题的大部分。",
+            "请把消息分散到更多的键或队列，或加快监听器的处理。对于顺序或拉取的队列，增加消费者没有帮助。",
+        ),
+        _ => cluster_advice::in_chinese(kind, name)
             .map(|(cause, remedy)| ChineseAdvice { cause, remedy }),
     }
 }
 
 /// Returns the advice for a broker that has lost its store, whatever the kind of the finding.
-pub(super) fn restore_advice() -> ChineseAdvice {
+pub(super) fn restore_advice(fix: &str) -> ChineseAdvice {
+    let commands = command_advice::in_chinese(Kind::TierConflict, fix);
     ChineseAdvice {
         cause: "该 Broker 的存储已丢失，但存储桶中有它的备份。恢复之前，所有发送都会被拒绝。",
-        remedy: "请用 `hotfire store restore` 恢复存储。`hotfire cluster check` 会列出完整的步骤。"
-            .to_owned(),
+        remedy: format!("请停止该 Broker，并挂载它原来的磁盘。{commands}"),
     }
 }
 
@@ -327,7 +355,11 @@ mod tests {
         let chinese = Locale { language: Language::Chinese, ..Locale::API };
         for &kind in Kind::ALL {
             assert!(!chinese.scope(|| title(kind, "b", "n").to_string()).is_ascii(), "{kind:?}");
-            assert!(chinese_advice(kind, "b", "n").is_some(), "{kind:?}");
+            let advice = chinese_advice(kind, "b", "n", "").unwrap_or_else(|| panic!("{kind:?}"));
+            assert!(
+                !advice.remedy.contains("`hotfire"),
+                "the command of {kind:?} is not from its fix"
+            );
         }
     }
 }

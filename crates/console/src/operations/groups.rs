@@ -44,6 +44,9 @@ pub(crate) struct GroupSummary {
     pub(crate) consumers: Option<usize>,
     /// The topics that the group has consumed, without retry topics.
     pub(crate) topics: Vec<String>,
+    /// True if the account may not open the group's page.
+    #[serde(skip)]
+    pub(crate) is_denied: bool,
 }
 
 #[derive(Serialize)]
@@ -167,6 +170,7 @@ pub(super) fn summary(group: &Group, backlog: &Backlog) -> GroupSummary {
         rate: group.rate,
         consumers: backlog.consumers.get(&group.name).copied(),
         topics: group.topics.keys().filter(|name| !topic::is_retry(name)).cloned().collect(),
+        is_denied: backlog.foreign_groups.contains(&group.name),
     }
 }
 

@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use message::topic;
 use serde::Serialize;
 
-use super::alerts::{Alert, Severity, alert, cluster_alerts, difference_alerts, summarize};
+use super::alerts::{
+    Alert, Severity, alert, arrange, cluster_alerts, difference_alerts, summarize,
+};
 use super::brokers::{self, BrokerSummary};
 use super::common::ChartRange;
 use super::gateways::{self, GatewaySummary};
@@ -92,7 +94,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
         alerts.extend(denial_alerts(&backlog));
     }
     alerts.extend(transaction_alerts(&backlog, range.to_ms));
-    alerts.sort_by_key(|alert| alert.severity);
+    arrange(&mut alerts, &brokers.survey);
 
     let retrying =
         own_groups().filter(|group| group.lag() <= Some(0) && group.awaiting_retry > Some(0));

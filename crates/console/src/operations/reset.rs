@@ -46,7 +46,7 @@ fn target(cx: &Context) -> Result<Option<ResetTo>> {
 }
 
 /// Returns the offset changes on each reachable master that hosts the topic.
-async fn plan(
+pub(super) async fn plan(
     cx: &Context,
     group: &str,
     topic: &str,

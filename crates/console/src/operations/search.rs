@@ -21,7 +21,7 @@ use super::{lookup, topics};
 use crate::cluster::{PAGE_TIMEOUT, Topic, TopicKind};
 use crate::context::Context;
 use crate::error::{Error, Result};
-use crate::fields::invalid;
+use crate::fields::{invalid, link};
 use crate::format;
 use crate::locale::Text;
 
@@ -124,6 +124,16 @@ impl Cursor {
     fn set(&mut self, queue: &MessageQueue, offset: u64) {
         self.0.entry(queue.broker_name.clone()).or_default().insert(queue.queue_id, offset);
     }
+}
+
+/// Returns the page of the topic or the group that a search from the sidebar names.
+pub(crate) async fn page_by_name(cx: &Context) -> Option<String> {
+    let name = cx.fields.get("q").filter(|_| cx.fields.names().all(|field| field == "q"))?;
+    let (topics, groups) = tokio::join!(cx.cluster.topics(), cx.cluster.groups());
+    if topics.get(name).is_some() {
+        return Some(link("/topic", &[("name", name)]));
+    }
+    groups.list.iter().any(|group| group.name == name).then(|| link("/group", &[("name", name)]))
 }
 
 fn queue_name(queue: &MessageQueue) -> String {

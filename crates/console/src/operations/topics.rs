@@ -21,6 +21,8 @@ const KINDS: [(&str, Option<TopicKind>); 5] = [
     ("system", Some(TopicKind::System)),
     ("all", None),
 ];
+/// The age up to which a sample of the chart serves as the current rate, in ms.
+const RATE_AGE_MS_MAX: u64 = 30_000;
 /// The attribute that contains a topic's RocketMQ 5 message type.
 pub(super) const MESSAGE_TYPE: &str = "message.type";
 
@@ -39,6 +41,9 @@ pub(crate) struct TopicRow {
     pub(crate) summary: TopicSummary,
     /// The estimated size on the disks of the leaders, without the messages that are only in a bucket.
     pub(crate) disk_bytes: Option<u64>,
+    /// True if the account may not open the topic's page.
+    #[serde(skip)]
+    pub(crate) is_denied: bool,
 }
 
 #[derive(Serialize)]
@@ -101,6 +106,9 @@ pub(crate) struct Subscriber {
     pub(crate) name: String,
     pub(crate) lag: Option<i64>,
     pub(crate) consumed_to_ms: Option<u64>,
+    /// True if the account may not open the group's page.
+    #[serde(skip)]
+    pub(crate) is_denied: bool,
 }
 
 pub(crate) async fn list(cx: &Context) -> Result<TopicList> {
@@ -136,6 +144,7 @@ pub(crate) async fn list(cx: &Context) -> Result<TopicList> {
     let list = Paged::select(cx, found, |topic| TopicRow {
         summary: summary(topic, activity.topics.get(&topic.name)),
         disk_bytes: disk_bytes(topic),
+        is_denied: activity.foreign_topics.contains(&topic.name),
     })?;
     Ok(TopicList { warnings: topics.warnings.clone(), sort, list })
 }
@@ -221,7 +230,7 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     let kind = TopicKind::of(name, &brokers);
     let unlisted = Topic { name: name.to_owned(), kind, configs: Vec::new() };
     let activity = cx.cluster.activity(topics.list.len()).await;
-    let summary = TopicSummary {
+    let mut summary = TopicSummary {
         messages: warnings
             .is_empty()
             .then(|| queues.iter().map(|it| it.max_offset - it.min_offset).sum()),
@@ -234,7 +243,9 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     if warnings.is_empty() {
         warnings.clone_from(&groups.warnings);
     }
+    let backlog = if cx.is_team_view { cx.cluster.backlog().await } else { Default::default() };
     let groups = lags.into_iter().map(|(name, lag)| Subscriber {
+        is_denied: backlog.foreign_groups.contains(&name),
         name,
         lag: lag.map(|lag| lag.messages),
         consumed_to_ms: lag.and_then(|lag| timestamp(lag.consumed_to_ms())),
@@ -248,6 +259,10 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     }
     let is_readable = !queues.is_empty() || activity.topics.contains_key(name);
     let (messages, rates) = cx.history.topic(name);
+    // An account's first sample has no rate, but the chart has the samples of all accounts.
+    let is_current = |at_ms: u64| range.to_ms.abs_diff(at_ms) <= RATE_AGE_MS_MAX;
+    let charted = rates.iter().rev().take_while(|(at_ms, _)| is_readable && is_current(*at_ms));
+    summary.rate = summary.rate.or(charted.filter_map(|(_, rate)| *rate).next());
     Ok(TopicDetails {
         warnings,
         summary,

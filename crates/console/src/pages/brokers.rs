@@ -13,15 +13,16 @@ use crate::locale::Text;
 use crate::operations::brokers::{
     BrokerDetails, BrokerList, BrokerSummary, Replication, Role, Tier,
 };
+use crate::view::alerts::{Details, alerts};
 use crate::view::components::{
-    Tone, alerts, badge, card, card_with, empty, pairs, table, tile, time, warnings, yes_or_no,
+    Tone, badge, card, card_with, empty, pairs, table, tile, time, warnings, yes_or_no,
 };
 use crate::view::forms::{confirm, hidden, post};
 use crate::view::layout::Page;
 
 pub(crate) fn list(_: &Context, list: &BrokerList) -> Page {
     let body = html! {
-        (alerts(&list.alerts))
+        (alerts(&list.alerts, Details::OfBrokers))
         div .card { (broker_table(&list.items)) }
         (gateway_card(&list.gateways))
     };
@@ -178,7 +179,7 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
     let body = html! {
         // The table of replicas already shows the error.
         @if summary.error.is_none() { (warnings(&broker.warnings)) }
-        (alerts(&broker.alerts))
+        (alerts(&broker.alerts, Details::OfBrokers))
         @if broker.members.len() > 1 || summary.error.is_some() {
             (card_with(t!("Replicas", "副本"), transfer_form(cx, broker), broker_table(&broker.members)))
         }

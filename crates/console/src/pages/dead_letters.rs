@@ -20,7 +20,9 @@ use crate::view::layout::Page;
 pub(crate) fn list(cx: &Context, result: &DeadLetters) -> Page {
     match result {
         DeadLetters::Groups { warnings, list } => groups(cx, warnings, list),
-        DeadLetters::Messages { warnings, group, items } => letters(cx, warnings, group, items),
+        DeadLetters::Messages { warnings, group, items, total } => {
+            letters(cx, warnings, group, items, *total)
+        }
     }
 }
 
@@ -54,7 +56,13 @@ fn groups(cx: &Context, problems: &[Text], list: &Paged<DeadLetterQueue>) -> Pag
     Page::new(t!("Dead letters", "死信"), body).with_auto_refresh()
 }
 
-fn letters(cx: &Context, problems: &[Text], group: &str, letters: &[MessageInfo]) -> Page {
+fn letters(
+    cx: &Context,
+    problems: &[Text],
+    group: &str,
+    letters: &[MessageInfo],
+    total: Option<i64>,
+) -> Page {
     let buttons = html! { div .toolbar {
         button .primary { (t!("Retry for this group", "仅为本组重试")) }
         (confirm("resend", t!("Resend to all groups…", "重发给所有组…"), t!(
@@ -84,11 +92,28 @@ fn letters(cx: &Context, problems: &[Text], group: &str, letters: &[MessageInfo]
     } };
     let actions = html! {
         @if !letters.is_empty() {
+            (retry_all_button(cx, group, total))
             a .button href=(link("/messages", &[("topic", &topic::dead_letter(group))])) { (t!("Search", "搜索")) }
         }
         a .button href=(link("/group", &[("name", group)])) { (t!("Group details", "消费者组详情")) }
     };
     Page::new(group, body).below(t!("Dead letters", "死信"), "/dead-letters").with_actions(actions)
+}
+
+fn retry_all_button(cx: &Context, group: &str, total: Option<i64>) -> Markup {
+    let count = format::count(total);
+    let question = t!(
+        "Redeliver all dead letters ({count}) to {group} only, and delete them from this list? A message that fails again returns here.",
+        "要把全部死信（{count} 条）重新投递给 {group}，并从列表中删除吗？其他组不会收到，再次失败的消息会回到这里。"
+    );
+    let button = html! { button .danger { (t!("Retry and delete all", "全部重试并删除")) } };
+    post(
+        cx,
+        "/dead-letters/retry-all",
+        html! {
+            (hidden("group", group)) (confirm("retry-all", t!("Retry all…", "全部重试…"), question, button))
+        },
+    )
 }
 
 fn letter_table(letters: &[MessageInfo], is_selectable: bool) -> Markup {

@@ -1,14 +1,18 @@
 //! The sections of the group page that explain why the group does not advance.
 
+use hotfire_client::health::Kind;
 use maud::{Markup, html};
 
+use crate::context::Context;
+use crate::fields::link;
 use crate::format;
 use crate::locale::Language;
 use crate::operations::diagnosis::{Diagnosis, Filter, Problem};
+use crate::view::alerts::original_report;
 use crate::view::components::{card, message_url, severity_badge, table, topic_link, with_code};
 
 /// Renders the findings, and a notice for each unknown diagnosis.
-pub(super) fn findings(diagnosis: &Diagnosis) -> Markup {
+pub(super) fn findings(cx: &Context, group: &str, diagnosis: &Diagnosis) -> Markup {
     let mut kinds: Vec<Vec<&Problem>> = Vec::new();
     for problem in &diagnosis.findings {
         match kinds.iter().position(|similar| similar[0].finding.kind == problem.finding.kind) {
@@ -20,33 +24,45 @@ pub(super) fn findings(diagnosis: &Diagnosis) -> Markup {
         @for reason in &diagnosis.unknown {
             p .notice { (t!("Diagnosis unknown: ", "诊断结果未知：")) span .name { (reason) } }
         }
-        @for similar in &kinds { (finding_card(similar[0], &similar[1..])) }
+        @for similar in &kinds { (finding_card(cx, group, similar[0], &similar[1..])) }
     }
 }
 
 /// Renders the findings of one kind. All but the first are collapsed, because one stopped consumer
 /// can stall many queues.
-fn finding_card(first: &Problem, others: &[&Problem]) -> Markup {
+fn finding_card(cx: &Context, group: &str, first: &Problem, others: &[&Problem]) -> Markup {
     let count = others.len();
     let heading = html! { (severity_badge(first.severity)) " " span .name { (first.title) } };
     let body = html! {
-        (fields(first))
+        (fields(cx, group, first))
         @if count > 0 { details {
             summary { (t!("{count} more of this kind", "另有 {count} 个同类问题")) }
-            @for problem in others { (fields(problem)) }
+            @for problem in others { (fields(cx, group, problem)) }
         } }
     };
     html! { div .finding data-kind=(first.finding.kind) { (card(heading, body)) } }
 }
 
-fn fields(problem: &Problem) -> Markup {
+/// Returns the page that skips the message of a blocked queue.
+fn skip_url(group: &str, Problem { broker, finding, .. }: &Problem) -> Option<String> {
+    let topic =
+        finding.topic.as_deref().filter(|_| finding.kind == Kind::QueueBlockedByMessage.name())?;
+    let queue = format!("{broker}:{}", finding.queue_id?);
+    let offset = finding.offset?.to_string();
+    Some(link(
+        "/group/skip",
+        &[("group", group), ("topic", topic), ("queue", &queue), ("offset", &offset)],
+    ))
+}
+
+fn fields(cx: &Context, group: &str, problem: &Problem) -> Markup {
     let Problem { broker, finding, .. } = problem;
     let advice = problem.advice.as_ref().filter(|_| Language::current() == Language::Chinese);
     let cause = advice.map_or(finding.detail.as_str(), |advice| advice.cause);
     let remedy = advice.map_or(&finding.fix, |advice| &advice.remedy);
     let topic = finding.topic.as_deref();
     html! { dl {
-        dt { (t!("Cause", "原因")) } dd { (cause) }
+        dt { (t!("Cause", "原因")) } dd { (cause) @if advice.is_some() { (original_report(&finding.detail)) } }
         @if let Some(topic) = topic { dt { (t!("Topic", "主题")) } dd { (topic_link(topic)) } }
         @if let Some(queue) = finding.queue_id {
             dt { (t!("Queue", "队列")) } dd .name { (broker) ":" (queue) }
@@ -63,10 +79,8 @@ fn fields(problem: &Problem) -> Markup {
             dt { (t!("Message age", "已存储时长")) } dd { (format::duration(age_ms)) }
         }
         dt { (t!("Remedy", "处理方法")) } dd { (with_code(remedy)) }
-        // Only the broker's own text has details such as the denied account.
-        @if advice.is_some() {
-            dt { (t!("Broker report", "Broker 原文")) }
-            dd { small lang="en" { (finding.detail) "; " (with_code(&finding.fix)) } }
+        @if let Some(url) = skip_url(group, problem).filter(|_| cx.can_change) {
+            dt {} dd { a .button .destructive href=(url) { (t!("Skip this message…", "跳过这条消息…")) } }
         }
     } }
 }

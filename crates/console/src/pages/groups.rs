@@ -10,8 +10,8 @@ use crate::format::{self, NONE};
 use crate::operations::groups::{GroupDetails, GroupList, GroupSummary, QueueProgress};
 use crate::view::chart::{chart, range_links};
 use crate::view::components::{
-    Tone, badge, card, card_with, empty, filter_form, group_link, pager, sort_heading, table, tile,
-    time, topic_link, warnings, yes_or_no,
+    Tone, badge, card, card_with, empty, filter_form, group_link, link_unless, pager, sort_heading,
+    table, tile, time, topic_link, warnings, yes_or_no,
 };
 use crate::view::layout::Page;
 
@@ -52,7 +52,7 @@ pub(crate) fn list(cx: &Context, groups: &GroupList) -> Page {
 /// Renders the rows of a group list.
 pub(super) fn rows(groups: &[GroupSummary]) -> Markup {
     html! { @for group in groups { tr {
-        td { (group_link(&group.name)) }
+        td { (link_unless(group.is_denied, &group.name, group_link)) }
         td .number { (format::count(group.lag)) }
         td .number { (format::count(group.awaiting_retry)) }
         td .number { (format::rate(Some(group.rate))) }
@@ -63,7 +63,7 @@ pub(super) fn rows(groups: &[GroupSummary]) -> Markup {
         td {
             @if group.topics.is_empty() { (NONE) }
             @for (number, name) in group.topics.iter().take(TOPICS_SHOWN).enumerate() {
-                @if number > 0 { ", " } (topic_link(name))
+                @if number > 0 { ", " } (link_unless(group.is_denied, name, topic_link))
             }
             @if group.topics.len() > TOPICS_SHOWN { " +" (group.topics.len() - TOPICS_SHOWN) }
         }
@@ -99,7 +99,7 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
             (tile(t!("Dead letters", "死信"),
                 format::count(group.dead_letters), Some(&link("/dead-letters", &[("group", name)]))))
         }
-        (findings(&group.diagnosis))
+        (findings(cx, name, &group.diagnosis))
         @if group.is_pop { (card(t!("POP lag", "POP 堆积明细"), pop_lag(group.pop.as_deref()))) }
         (chart(t!("Consumer lag", "消费堆积"), group.range, &[(t!("Messages", "消息数"), &group.lag_history)]))
         @if topics.is_empty() && !group.broadcasting {

@@ -14,7 +14,8 @@ use crate::operations::lifecycle::Lifecycle;
 use crate::operations::message_info::MessageInfo;
 use crate::view::body;
 use crate::view::components::{
-    Tone, badge, card, card_with, empty, exact_time, group_link, pairs, time, topic_link, warnings,
+    Tone, badge, card, card_with, empty, exact_time, group_link, link_unless, pairs, time,
+    topic_link, warnings,
 };
 use crate::view::forms::{confirm, hidden, post};
 use crate::view::layout::Page;
@@ -135,7 +136,8 @@ fn groups(cx: &Context, life: &Lifecycle) -> Markup {
     }
     html! { ul .statuses { @for (index, GroupStatus { group, status, .. }) in life.report.groups.iter().enumerate() { li {
         @let (tone, label, explanation) = describe(status);
-        div { (group_link(group)) (badge(tone, label)) }
+        @let is_denied = matches!(status, Status::Unknown { reason: Reason::Denied });
+        div { (link_unless(is_denied, group, group_link)) (badge(tone, label)) }
         small {
             (explanation)
             @if let Status::Retrying { failures: 1.., next_retry_ms, .. } = status {
@@ -148,15 +150,27 @@ fn groups(cx: &Context, life: &Lifecycle) -> Markup {
             @if let Status::InFlight { client: Some(client), .. } = status {
                 " " (t!("Consumer: ", "消费者：")) code { (client) }
             }
+            @if let Status::Skipped { reset_ms } = status { (time(Some(*reset_ms))) }
             @if let Status::Filtered { subscription } = status { " " code { (subscription) } }
             @if let Status::DeadLettered { .. } = status {
                 " " a href=(link("/dead-letters", &[("group", group)])) { (t!("View dead letters", "查看死信")) }
             }
         }
-        @if matches!(status, Status::Consumed | Status::Retried { .. }) && life.message.topic == life.message.original_topic {
+        @if is_passed(status) && life.message.topic == life.message.original_topic {
             (redeliver_button(cx, index, &life.message, group))
         }
     } } } }
+}
+
+/// Returns true if the group will not receive the message again by itself.
+fn is_passed(status: &Status) -> bool {
+    matches!(
+        status,
+        Status::Consumed
+            | Status::Retried { .. }
+            | Status::Skipped { .. }
+            | Status::Unknown { reason: Reason::ResetUnknown }
+    )
 }
 
 fn redeliver_button(cx: &Context, index: usize, message: &MessageInfo, group: &str) -> Markup {
@@ -176,7 +190,12 @@ fn describe(status: &Status) -> (Tone, Text, Text) {
         Status::Consumed => (
             Tone::Good,
             t!("Consumed", "已消费"),
-            t!("Consumed, or skipped by an offset reset.", "已被消费，或因位点重置被跳过。"),
+            t!("The group's offset has passed this message.", "该组的消费位点已越过这条消息。"),
+        ),
+        Status::Skipped { .. } => (
+            Tone::Warning,
+            t!("Skipped", "已跳过"),
+            t!("Skipped by an offset reset at ", "因位点重置被跳过，时间："),
         ),
         Status::Pending { ahead } => (
             Tone::Neutral,
@@ -243,6 +262,7 @@ fn describe_reason(reason: &Reason) -> Text {
         Reason::FiltersDiffer => {
             t!("{reason}", "该消费者组的过滤条件不一致或已变更，可能跳过了这条消息")
         }
+        Reason::ResetUnknown => t!("{reason}", "该组已消费这条消息，或较早的位点重置跳过了它"),
         Reason::Failed(error) => Error::from(error).message,
         _ => Text::verbatim(reason),
     }

@@ -16,6 +16,7 @@ pub(crate) mod overview;
 pub(crate) mod producers;
 pub(crate) mod quotas;
 pub(crate) mod reset;
+pub(crate) mod skip;
 mod timeline;
 pub(crate) mod topic_forms;
 pub(crate) mod topics;

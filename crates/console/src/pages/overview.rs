@@ -7,8 +7,9 @@ use super::{brokers, groups};
 use crate::context::Context;
 use crate::format;
 use crate::operations::overview::Overview;
+use crate::view::alerts::{Details, alerts};
 use crate::view::chart::{chart, range_links};
-use crate::view::components::{alerts, card, card_with, empty, table, tile};
+use crate::view::components::{card, card_with, empty, table, tile};
 use crate::view::layout::Page;
 
 pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
@@ -37,7 +38,7 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
         @if overview.alerts.is_empty() {
             p .notice .good { (t!("Nothing needs attention.", "一切正常，没有需要关注的问题。")) }
         }
-        (alerts(&overview.alerts))
+        (alerts(&overview.alerts, Details::OfDifferences))
         div .tiles {
             (tile(t!("Brokers online", "在线 Broker"),
                 format!("{available} / {}{more}", overview.brokers.len()), Some("/brokers")))

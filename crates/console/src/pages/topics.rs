@@ -11,8 +11,8 @@ use crate::locale::Text;
 use crate::operations::topics::{TopicDetails, TopicList, TopicRow, TopicSettings, TopicSummary};
 use crate::view::chart::{chart, range_links};
 use crate::view::components::{
-    card, empty, filter_form, group_link, pager, sort_heading, table, tile, time, topic_link,
-    warnings,
+    card, empty, filter_form, group_link, link_unless, pager, sort_heading, table, tile, time,
+    topic_link, warnings,
 };
 use crate::view::forms::options;
 use crate::view::layout::Page;
@@ -61,7 +61,7 @@ fn row(row: &TopicRow) -> Markup {
     permissions.dedup();
     let brokers: Vec<&str> = topic.brokers.iter().map(|it| it.broker.as_str()).collect();
     html! { tr {
-        td { (topic_link(&topic.name)) }
+        td { (link_unless(row.is_denied, &topic.name, topic_link)) }
         td .number { (format::count(topic.messages)) }
         td .number .nowrap { (row.disk_bytes.map_or(format::NONE.to_owned(), format::size)) }
         td .number { (format::rate(topic.rate)) }
@@ -138,12 +138,12 @@ fn subscribers(topic: &TopicDetails) -> Markup {
     table(
         head,
         html! { @for group in &topic.groups { tr {
-            td { (group_link(&group.name)) }
+            td { (link_unless(group.is_denied, &group.name, group_link)) }
             td .number { (format::count(group.lag)) }
             td { (time(group.consumed_to_ms)) }
-            td .controls { a href=(link("/group/reset",
+            td .controls { @if !group.is_denied { a href=(link("/group/reset",
                 &[("group", &group.name), ("topic", &topic.summary.name)])) {
-                (t!("Reset offsets", "重置位点")) } }
+                (t!("Reset offsets", "重置位点")) } } }
         } } },
     )
 }

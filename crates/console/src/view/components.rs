@@ -5,8 +5,8 @@ use maud::{Markup, Render, html};
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, LocalTime, NONE};
-use crate::locale::{Language, Text};
-use crate::operations::alerts::{Alert, Severity};
+use crate::locale::Text;
+use crate::operations::alerts::Severity;
 use crate::operations::{Paged, Sort};
 
 /// The colour of a badge or a marker.
@@ -119,24 +119,6 @@ pub(crate) fn severity_badge(severity: Severity) -> Markup {
     }
 }
 
-/// Renders a list of alerts, or nothing if the list is empty.
-pub(crate) fn alerts(alerts: &[Alert]) -> Markup {
-    let is_chinese = Language::current() == Language::Chinese;
-    let list = html! { ul .alerts { @for alert in alerts { li { a href=(alert.link) {
-        (severity_badge(alert.severity))
-        span {
-            (with_code(alert.message.as_str()))
-            @if let Some(finding) = &alert.finding {
-                @if let Some(advice) = finding.advice.as_ref().filter(|_| is_chinese) {
-                    small { (advice.cause) (with_code(&advice.remedy)) }
-                }
-                small lang="en" { (finding.detail) "; " (with_code(&finding.fix)) }
-            }
-        }
-    } } } } };
-    html! { @if !alerts.is_empty() { (card(t!("Needs attention", "需要关注"), list)) } }
-}
-
 /// Renders the parts of `text` that are between backticks as code.
 pub(crate) fn with_code(text: &str) -> Markup {
     html! {
@@ -182,6 +164,15 @@ pub(crate) fn topic_link(name: &str) -> Markup {
 
 pub(crate) fn group_link(name: &str) -> Markup {
     html! { a .name href=(link("/group", &[("name", name)])) { (name) } }
+}
+
+/// Renders `link`, or only the `name` if the visitor's account may not open the linked page.
+pub(crate) fn link_unless(is_denied: bool, name: &str, link: fn(&str) -> Markup) -> Markup {
+    if is_denied {
+        html! { span .name { (name) } }
+    } else {
+        link(name)
+    }
 }
 
 pub(crate) fn message_url(topic: &str, id: &str) -> String {

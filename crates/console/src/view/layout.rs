@@ -102,7 +102,7 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
             (logo())
             form .lookup action="/messages" role="search" {
                 input #lookup type="search" name="q" required autocomplete="off" spellcheck="false"
-                    placeholder=(t!("Message ID or key", "消息 ID 或键")) aria-label=(t!("Find a message", "查找消息"))
+                    placeholder=(t!("ID, key or name", "消息 ID、键或名称")) aria-label=(t!("Find a message, topic or group", "查找消息、主题或消费者组"))
                     aria-keyshortcuts="/";
                 kbd aria-hidden="true" { "/" }
             }

@@ -62,7 +62,7 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
     let delayed = send(TOPIC, Some("1h"), json!({})).await;
     let sent = act(fixture, "/topic/send", json!({ "topic": TOPIC, "body": "x" })).await;
     let mut dead = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..5 {
         let id = send("%DLQ%CG", None, json!({ "RETRY_TOPIC": TOPIC })).await;
         dead.push(json!({ "group": "CG", "id": id }));
     }
@@ -87,6 +87,7 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
         get("/topic?name=TopicTest", viewers),
         get("/group?name=CG", viewers),
         get("/group/reset?group=CG&topic=TopicTest&to=first", viewers),
+        get("/group/skip?group=CG&topic=TopicTest&queue=broker-a:0&offset=0", viewers),
         get("/producers", operator),
         get("/messages?topic=TopicTest", team),
         get("/messages/tail?topic=TopicTest", team),
@@ -114,11 +115,17 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
         post("/dead-letters/resend", dead[1].clone(), consumers),
         post("/dead-letters/delete-selected", dead[3].clone(), team),
         post("/dead-letters/delete", dead[2].clone(), team),
+        post("/dead-letters/retry-all", json!({ "group": "CG" }), team),
         post("/quota/set", quota, nobody),
         post("/quota/delete", json!({ "kind": "group", "name": "CG" }), nobody),
         post("/account/create", json!({ "name": "new", "secret": "12345678" }), nobody),
         post("/account/update", json!({ "name": "none", "policies": ["*=ALLOW ALL"] }), nobody),
         post("/account/delete", confirmed("none"), nobody),
+        post(
+            "/group/skip",
+            json!({ "group": "CG", "topic": TOPIC, "queue": "broker-a:0", "offset": 0 }),
+            team,
+        ),
         post("/group/reset", json!({ "group": "CG", "topic": TOPIC, "to": "first" }), team),
         post("/group/create", json!({ "name": "CG2" }), team),
         post("/group/update", json!({ "name": "CG", "maxRetries": 3 }), team),

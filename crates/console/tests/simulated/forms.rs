@@ -85,7 +85,7 @@ fn offset_reset_matches_its_preview() {
         assert!(shown.body.contains("redelivers 1"), "{}", shown.body);
         let shown = fixture.get(&message).await;
         assert!(
-            shown.body.contains("Consumed, or"),
+            shown.body.contains("offset has passed this message"),
             "a preview changes no offsets: {}",
             shown.body
         );

@@ -13,6 +13,7 @@ mod gateways;
 mod guards;
 mod lifecycle;
 mod limits;
+mod on_call;
 mod openapi;
 mod outage;
 mod proxy;

@@ -125,7 +125,11 @@ async fn run(
         Method::SendMessage => call.link.endpoint.host.body_len_max() + request::LEN_MAX,
         _ => request::LEN_MAX,
     };
-    let data = request::read(call, reader, &mut meter, len_max).await?;
+    let data = request::read(call, reader, &mut meter, len_max).await;
+    if let (Method::SendMessage, Err(CallError::Status(status))) = (method, &data) {
+        call.count_rejection("", status);
+    }
+    let data = data?;
     // Boxing keeps each call from occupying as much memory as the largest method needs.
     macro_rules! respond {
         ($method:path) => {

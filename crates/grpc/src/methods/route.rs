@@ -38,8 +38,13 @@ pub(super) async fn query_route(
     let topic = names::topic(request.topic.as_ref())?;
     call.check(RequestCode::GET_ROUTEINFO_BY_TOPIC, |caller| caller.check_route(topic))?;
     let endpoints = endpoints(call, request.endpoints)?;
-    let (route, status) =
-        or_provisional(call, topic, call.link.endpoint.routes.query(topic).await).await?;
+    let found = or_provisional(call, topic, call.link.endpoint.routes.query(topic).await).await;
+    if let Err(status) = &found
+        && status.code() == Code::TOPIC_NOT_FOUND
+    {
+        call.count_rejection(topic, status);
+    }
+    let (route, status) = found?;
     let brief = call.with_timeout(SETTINGS_WAIT_MAX);
     let configs = route.0.iter().map(|it| brief.topic(Target { topic, broker: &it.name }));
     let mut queues = Vec::new();

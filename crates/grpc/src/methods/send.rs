@@ -47,7 +47,12 @@ pub(super) async fn serve(
     charge: &mut Charge,
 ) -> Result<SendMessageResponse, CallError> {
     let body_len_max = call.link.endpoint.host.body_len_max();
-    let (topic, messages) = validate(call, request, body_len_max, charge).await?;
+    let mut topic = String::new();
+    let messages = validate(call, request, &mut topic, body_len_max, charge).await;
+    if let Err(CallError::Status(status)) = &messages {
+        call.count_rejection(&topic, status);
+    }
+    let messages = messages?;
     let mut entries: Vec<SendResult> = Vec::with_capacity(messages.len());
     let mut hold = None;
     for (mut message, encoding) in messages {
@@ -85,14 +90,15 @@ async fn wait_for_quota(call: &Call<'_>, hold: Option<Duration>) {
     race(endpoint.stop.stopped(), endpoint.clock.sleep(hold.min(left))).await;
 }
 
-/// Authorizes and converts the messages. Returns their topic, and each message with the encoding that
+/// Authorizes and converts the messages, and sets `topic`. Returns each message with the encoding that
 /// its body still has. The bodies of a batch stay compressed, so only the largest needs memory.
 async fn validate(
     call: &Call<'_>,
     request: Bytes,
+    topic: &mut String,
     body_len_max: usize,
     charge: &mut Charge,
-) -> Result<(String, Vec<(Inbound, Encoding)>), CallError> {
+) -> Result<Vec<(Inbound, Encoding)>, CallError> {
     let all = split(request)
         .map_err(|error| CallError::Transport(GrpcStatus::Internal, error.to_string()))?;
     let count = all.len();
@@ -103,13 +109,13 @@ async fn validate(
     let mut add =
         |len| (len == 0 || charge.try_add(len)).then_some(()).ok_or(ReadError::Overloaded);
     add((count - 1) * MESSAGE_OVERHEAD)?;
-    let (mut topic, mut messages, mut largest) = (String::new(), Vec::with_capacity(count), 0);
+    let (mut messages, mut largest) = (Vec::with_capacity(count), 0);
     for encoded in all {
         let message = decode(encoded)?;
         match names::topic(message.topic.as_ref())? {
             name if topic.is_empty() => {
                 call.check(RequestCode::SEND_MESSAGE_V2, |caller| caller.check_send(name))?;
-                topic = name.to_owned();
+                name.clone_into(topic);
             }
             name if name == topic => {}
             _ => {
@@ -119,7 +125,7 @@ async fn validate(
         }
         let is_gzip = message.system.as_ref().is_some_and(|it| it.encoding() == Encoding::Gzip);
         let compressed = (is_gzip && count > 1).then(|| message.body.clone());
-        let mut message = inbound::convert(message, &topic, body_len_max)?;
+        let mut message = inbound::convert(message, topic, body_len_max)?;
         if is_gzip && message.body.len() > largest {
             add(2 * (message.body.len() - largest))?;
             largest = message.body.len();
@@ -132,7 +138,7 @@ async fn validate(
             messages.push((message, Encoding::Identity));
         }
     }
-    Ok((topic, messages))
+    Ok(messages)
 }
 
 /// Returns the encoded messages of a `SendMessageRequest`, and stops above [`MESSAGES_MAX`]. A decoded
@@ -171,14 +177,16 @@ async fn store(
 ) -> Result<SendResult, Status> {
     let (routes, turn) = (&call.link.endpoint.routes, call.link.sends.next());
     let mut unavailable: Vec<String> = Vec::new();
+    let count = |status: &Status| call.count_rejection(topic, status);
     loop {
         let route = match routes.get(topic).await {
             Ok(route) => route,
-            found => Box::pin(route::or_create(call, topic, found)).await?,
+            found => Box::pin(route::or_create(call, topic, found)).await.inspect_err(count)?,
         };
         let Some((broker, queue_id)) = select(&route, message.group.as_deref(), turn, &unavailable)
         else {
-            return Err(Status::new(Code::FORBIDDEN, format!("topic {topic} is not writable")));
+            let cause = format!("topic {topic} is not writable");
+            return Err(Status::new(Code::FORBIDDEN, cause)).inspect_err(count);
         };
         let target = Target { topic, broker: &broker.name };
         let failure = match attempt(call, target, queue_id, message, hold).await {
@@ -247,7 +255,9 @@ async fn attempt(
     if !accepted.contains(&message.kind) {
         let (topic, kind) = (target.topic, message.kind);
         let cause = format!("topic {topic} accepts only {accepted:?} messages, not {kind:?}");
-        return Err(Status::new(Code::MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, cause).into());
+        let status = Status::new(Code::MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, cause);
+        call.count_rejection(topic, &status);
+        return Err(status.into());
     }
     let is_half = message.kind == MessageType::Transaction;
     let transaction = if is_half { TransactionType::Prepared } else { TransactionType::None };

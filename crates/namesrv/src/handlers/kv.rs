@@ -2,12 +2,13 @@
 
 use std::io;
 
-use protocol::body::GatewayReport;
+use protocol::body::{GatewayReport, KvTable};
 use protocol::header::{
     DeleteKvConfigRequestHeader, GetKvConfigRequestHeader, GetKvConfigResponseHeader,
     GetKvListByNamespaceRequestHeader, PutKvConfigRequestHeader,
 };
 use protocol::{RemotingCommand, ResponseCode};
+use rejections::{Cause, Report, Source};
 use remoting::Connection;
 
 use crate::request_error::RequestError;
@@ -90,6 +91,9 @@ pub(crate) fn list(
     if namespace == protocol::known_brokers::MASTERS {
         return Ok(success(request).with_body(state.masters.lock().conflicts().encode()));
     }
+    if namespace == protocol::known_brokers::REJECTIONS {
+        return Ok(success(request).with_body(findings(state).encode()));
+    }
     if namespace == GatewayReport::NAMESPACE {
         return gateways(state, connection, request);
     }
@@ -98,6 +102,22 @@ pub(crate) fn list(
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
     Ok(success(request).with_body(table.encode()))
+}
+
+/// Returns the findings about the clients that keep failing at this name server.
+fn findings(state: &State) -> KvTable {
+    let is_current = |cause: Cause, source: &Source| {
+        cause != Cause::MissingTopic || state.table().route(&source.topic).is_none()
+    };
+    let mut entries = KvTable::default();
+    let reports = state.rejections.reports(state.clock.monotonic(), is_current);
+    for (index, Report { kind, name, detail, fix, .. }) in reports.into_iter().enumerate() {
+        let fields = [("kind", kind.to_owned()), ("name", name), ("detail", detail), ("fix", fix)];
+        entries
+            .table
+            .extend(fields.map(|(field, value)| (format!("finding.{index}.{field}"), value)));
+    }
+    entries
 }
 
 /// Stores the gateway's report in the body, or lists all reports if the request has no body.

@@ -6,8 +6,10 @@ use protocol::header::{
     AddWritePermResponseHeader, DeleteTopicInNamesrvRequestHeader, GetRouteInfoRequestHeader,
     GetTopicsByClusterRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
+use protocol::known_brokers::ENDPOINT_FIELD;
 use protocol::leader::{CLAIMS_FIELD, Claim};
 use protocol::{RemotingCommand, ResponseCode};
+use rejections::{Cause, Rejection};
 use remoting::Connection;
 
 use crate::admin::WritePermission;
@@ -42,6 +44,9 @@ pub(crate) fn route(
         None if is_for_tool => state.table().route_for_tools(&topic),
         None => state.table().route_for_clients(&topic),
     };
+    if request.ext_fields.get(ENDPOINT_FIELD).is_none() {
+        count_failed_send(state, connection, &topic, route.is_some());
+    }
     let Some(mut route) = route else {
         let remark = format!(
             "No topic route info in name server for the topic: {topic}\nNo live broker has \
@@ -51,6 +56,15 @@ pub(crate) fn route(
     };
     route.order_topic_conf = order_conf;
     Ok(success(request).with_body(route.encode()))
+}
+
+fn count_failed_send(state: &State, connection: &Connection, name: &str, is_found: bool) {
+    // The request's task can start after the connection has closed, which would leave an entry.
+    let is_found = is_found || connection.is_closed();
+    let Some(topic) = state.missing_routes.observe(connection.id(), name, is_found) else { return };
+    let reason = format!("the topic {topic} has no route");
+    let rejection = Rejection::new(Cause::MissingTopic, connection.peer_addr().ip(), &reason);
+    state.rejections.record(state.clock.monotonic(), rejection.of("", &topic));
 }
 
 /// Like [`route`], but a test server first creates a missing topic.

@@ -38,6 +38,8 @@ pub struct GatewayReport {
     pub unreachable: Vec<String>,
     /// The addresses of the replicas that close the gateway's connections.
     pub rejecting: Vec<String>,
+    /// True if the TLS handshakes of a client keep failing.
+    pub has_failing_handshakes: bool,
 }
 
 /// The last report that a name server has received from a gateway.

@@ -82,6 +82,7 @@ fn step(step: &Step) -> String {
 fn status(status: &Status) -> (&'static str, String) {
     match status {
         Status::Consumed => ("consumed", "-".to_owned()),
+        Status::Skipped { reset_ms } => ("skipped", format!("by a reset at {}", utc(*reset_ms))),
         Status::Pending { ahead } => ("pending", format!("{ahead} ahead in the queue")),
         Status::InFlight { attempt, client, .. } => {
             let client = client.as_deref().unwrap_or("an unknown consumer");

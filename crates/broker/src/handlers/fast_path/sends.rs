@@ -19,6 +19,7 @@ use runtime::Monotonic;
 use state::{Quotas, topics};
 use store::{AppendError, Appended, QueueHandle};
 
+use crate::base::counters::rejected;
 use crate::base::counters::send_times::Stages;
 use crate::base::{BrokerConfig, Refusal};
 use crate::commit::deduplication::Deduplicator;
@@ -29,7 +30,7 @@ use crate::commit::{ack, append};
 use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
 use crate::handlers::transactions::decision_of;
 use crate::services::delay::recall::recall_handle;
-use crate::services::quotas::meters::{Excess, Meters, Usage};
+use crate::services::quotas::meters::{Excess, Meters};
 use crate::services::retention::lacks_space_to_lead;
 use crate::services::send::ordinary::Sends;
 use crate::services::send::prepare::{Hosts, PreparedSend, SendBuffer, SendRequest};
@@ -246,6 +247,9 @@ impl FastSendPath {
         let decoded = self.service.clock.monotonic();
         let before = self.pending.len();
         if let Err(refusal) = self.append(scratch, body_of, decoded, out) {
+            for sends in scratch.sends.chunk_by(|one, next| one.target == next.target) {
+                self.count_rejections(&refusal, sends[0].target, sends.len(), decoded);
+            }
             scratch.refuse(&refusal, out);
         }
         let appended = self.service.clock.monotonic();
@@ -427,7 +431,7 @@ impl FastSendPath {
             // The ordinary path reports a store that has already failed.
             Err(_) => return Ok(()),
         }
-        let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
+        let (mut must_wake, mut unwaited, mut over_quota) = (false, Vec::new(), Vec::new());
         let mut locked_index = service.writer.deduplicator.as_ref().map(Deduplicator::lock);
         let mut messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
         if service.writer.deduplicator.as_ref().is_some_and(|index| index.is_incomplete(now))
@@ -459,7 +463,7 @@ impl FastSendPath {
             };
             if let Some(excess) = send.sender.and_then(|it| charges.exhausted(it, now)) {
                 handled.push(send.frame);
-                rejected.push((send.correlation, excess, send.prepared.usage));
+                over_quota.push((send, excess));
                 continue;
             }
             let stored = match single {
@@ -521,23 +525,27 @@ impl FastSendPath {
         if must_wake {
             service.transactions.wake();
         }
-        self.reject(rejected, now, out);
+        self.reject(over_quota, now, out);
         Ok(())
     }
 
     /// Counts the sends that their quotas have rejected, and holds their responses.
-    fn reject(
-        &mut self,
-        sends: Vec<(Option<Correlation>, Excess<'_>, Usage)>,
-        now: Monotonic,
-        out: &mut Outbox,
-    ) {
-        for (correlation, excess, usage) in sends {
-            let refusal = self.service.throttle.reject_send(excess, usage);
-            if let Some(correlation) = correlation {
+    fn reject(&mut self, sends: Vec<(&FastSend, Excess<'_>)>, now: Monotonic, out: &mut Outbox) {
+        for (send, excess) in sends {
+            let refusal = self.service.throttle.reject_send(excess, send.prepared.usage);
+            self.count_rejections(&refusal, send.target, 1, now);
+            if let Some(correlation) = send.correlation {
                 self.pending.reject_at(now + Quota::REJECTION_HOLD, correlation, &refusal, out);
             }
         }
+    }
+
+    /// Counts `count` rejected sends to the topic at index `target`.
+    fn count_rejections(&self, refusal: &Refusal, target: usize, count: usize, now: Monotonic) {
+        let topic = &self.targets[target].config.topic_name;
+        let mut rejection = rejected::of_refusal(refusal, self.hosts.born.ip(), topic);
+        rejection.count = count as u64;
+        self.service.machine.rejections.record(now, rejection);
     }
 
     /// Returns the kind of response for the message stored at `location`.

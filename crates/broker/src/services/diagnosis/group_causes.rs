@@ -38,7 +38,10 @@ pub(super) fn pauses(subject: &Subject<'_>) -> Vec<GroupFinding> {
         subject.pulls.tables.topic(name).is_some_and(|config| !permission::is_readable(config.perm))
     };
     let describe = |name: &String| {
-        let fix = format!("restore its read permission with `hotfire topic update {}`", word(name));
+        let config = subject.pulls.tables.topic(name);
+        let is_writable = config.is_some_and(|config| permission::is_writable(config.perm));
+        let letters = if is_writable { "rw" } else { "r" };
+        let fix = format!("run `hotfire topic update {} --permission {letters}`", word(name));
         let mut found = paused(format!("the topic {name} is not readable"), fix);
         found.topic = Some(name.clone());
         found
@@ -162,8 +165,10 @@ pub(super) fn drops(subject: &Subject<'_>) -> Option<GroupFinding> {
     let detail =
         "waiting messages were dropped, because their filter had no consumer for two minutes";
     let minutes = subject.pulls.clock.now_ms().saturating_sub(born_ms) / 60_000 + 5;
+    let topics = Vec::from_iter(subject.topics.iter().filter(|name| !topic::is_retry(name)));
+    let topic = if let [only] = topics[..] { word(only) } else { "TOPIC".to_owned() };
     let fix = format!(
-        "if they are needed, start that consumer and run `hotfire group reset {} -t TOPIC --to {minutes}m`",
+        "if they are needed, start that consumer and run `hotfire group reset {} -t {topic} --to {minutes}m`",
         word(subject.name)
     );
     Some(finding("messages-dropped", detail.to_owned(), fix))

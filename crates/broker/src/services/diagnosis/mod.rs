@@ -3,9 +3,9 @@
 mod failures;
 mod filter_use;
 mod group_causes;
+mod hot_queues;
 mod queue_causes;
 pub(crate) mod retries;
 pub(crate) mod service;
 mod stalls;
-pub(crate) mod startup_denials;
 mod subject;

@@ -8,6 +8,7 @@ use runtime::sync::{Mutex, yield_now};
 
 use crate::base::Refusal;
 use crate::services::consume::Pulls;
+use crate::services::diagnosis::hot_queues::{self, Lagging};
 use crate::services::diagnosis::retries::Retries;
 use crate::services::diagnosis::stalls::{self, Positions};
 use crate::services::diagnosis::subject::Subject;
@@ -154,7 +155,22 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
         findings.extend(group_causes::hung_delivery(subject));
     }
     findings.extend(queue_causes::collect(subject, &unexplained, is_offline));
+    findings.extend(overloaded_queues(subject, &unexplained));
     findings
+}
+
+fn overloaded_queues(subject: &Subject<'_>, positions: &Positions) -> Vec<GroupFinding> {
+    let mut lagging = Vec::new();
+    for (queue, position) in positions {
+        if subject.pulls.tables.topic(&queue.0).is_some_and(|config| config.write_queue_nums > 1) {
+            lagging.push(Lagging {
+                queue,
+                lag: position.end - position.head,
+                trend: position.trend,
+            });
+        }
+    }
+    lagging.chunk_by(|one, next| one.queue.0 == next.queue.0).filter_map(hot_queues::find).collect()
 }
 
 /// Adds the messages that can be read in time. The others remain unknown.

@@ -8,6 +8,7 @@ use state::queue_key;
 
 use crate::base::counters::group_events::QueueName;
 use crate::services::consume::positions;
+use crate::services::diagnosis::hot_queues::Trend;
 use crate::services::diagnosis::subject::Subject;
 
 /// A group's position in a queue that has unconsumed messages.
@@ -21,6 +22,7 @@ pub(super) struct Position {
     pub(super) delivered: u64,
     pub(super) delivered_since: Monotonic,
     pub(super) end: u64,
+    pub(super) trend: Trend,
 }
 
 pub(super) type Positions = BTreeMap<QueueName, Position>;
@@ -65,8 +67,11 @@ pub(super) fn sample(subject: &Subject<'_>, earlier: Option<&Positions>) -> Posi
                 earlier.delivered == delivered && earlier.delivered < earlier.end
             });
             let delivered_since = waiting.map_or(now, |earlier| earlier.delivered_since);
+            let trend = earlier.map(|earlier| earlier.trend);
+            let trend = Trend::sample(trend, (head, end), now, subject.stall_time);
             if head < end {
-                positions.insert(key, Position { head, since, delivered, delivered_since, end });
+                positions
+                    .insert(key, Position { head, since, delivered, delivered_since, end, trend });
             }
         }
     }

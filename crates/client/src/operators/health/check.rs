@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use runtime::Boxed;
 
 use super::report::Report;
@@ -37,7 +37,7 @@ impl Admin {
         report
     }
 
-    /// Returns the problems of availability, masters, gateways and consumer groups. Reads no
+    /// Returns the problems of availability, masters, gateways, clients and consumer groups. Reads no
     /// definitions.
     ///
     /// A query that takes longer than `wait` sets [`Report::has_timed_out`], and the report keeps the
@@ -56,11 +56,15 @@ impl Admin {
             let masters = self.within(wait, Box::pin(self.several_masters(survey)));
             let groups = self.within(wait, Box::pin(self.group_findings(survey)));
             let gateways = self.within(wait, Box::pin(self.gateways(&survey.known)));
-            let (masters, groups, gateways) = join3(masters, groups, gateways).await;
-            let has_timed_out = masters.is_none() || groups.is_none() || gateways.is_none();
+            let rejections = self.within(wait, Box::pin(self.namesrv_rejections(survey)));
+            let (masters, groups, gateways, rejections) =
+                join4(masters, groups, gateways, rejections).await;
+            let has_timed_out =
+                masters.is_none() || groups.is_none() || gateways.is_none() || rejections.is_none();
             let gateways = gateways.unwrap_or_default();
             let (mut findings, missed) = groups.unwrap_or_default();
             findings.extend(masters.unwrap_or_default());
+            findings.extend(rejections.unwrap_or_default());
             findings.extend(survey.findings());
             findings.extend(gateways.findings(survey));
             findings.sort();

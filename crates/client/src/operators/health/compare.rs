@@ -385,9 +385,22 @@ fn outliers(kind: Kind, name: &str, values: &[(&str, Option<&String>)]) -> Vec<F
         };
         let detail =
             format!("{}, unlike on {}", describe(kind, *value, *expected), others.join(", "));
-        findings.extend(brokers.iter().map(|broker| Finding::new(kind, broker, name, &detail)));
+        for broker in brokers {
+            let mut finding = Finding::new(kind, broker, name, &detail);
+            // In a tie, neither value is known to be the intended value.
+            let majority = expected.filter(|value| others.len() > brokers.len() && is_word(value));
+            if let Some(value) = majority.filter(|_| kind == Kind::SettingDiffers) {
+                finding.fix = format!("run `hotfire broker config {name}={value}`");
+            }
+            findings.push(finding);
+        }
     }
     findings
+}
+
+/// Returns true if a shell passes `value` on unchanged.
+fn is_word(value: &str) -> bool {
+    value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.,:".contains(&byte))
 }
 
 /// Describes a value that is not `expected`. Only the value of a setting or quota is shown.

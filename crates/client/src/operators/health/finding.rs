@@ -108,7 +108,7 @@ pub enum Kind {
     GatewayLacksBroker,
     /// Most of a group's recent deliveries have failed.
     GroupFailing,
-    /// Access control has denied a starting gRPC client, whose consumer group is unknown.
+    /// Access control keeps denying an application, or has denied a starting gRPC client.
     ClientDenied,
     /// A replica's disk will soon reject sends or force the deletion of unexpired messages.
     DiskFilling,
@@ -118,6 +118,16 @@ pub enum Kind {
     NamespaceIgnored,
     /// The gRPC consumers of an unordered group receive a FIFO topic.
     GroupUnordered,
+    /// An application's requests keep failing, because its topic does not exist.
+    TopicMissing,
+    /// A topic's sends keep being rejected, because they are invalid or exceed a quota.
+    SendsRejected,
+    /// A topic's sends keep failing, because the broker is overloaded or cannot store them.
+    SendsFailing,
+    /// The TLS handshakes of a client keep failing.
+    HandshakesFailing,
+    /// One queue has most of a group's lag in its topic, and that lag is growing.
+    QueueOverloaded,
 }
 
 impl Kind {
@@ -171,6 +181,11 @@ impl Kind {
         Self::UnconsumedDeleted,
         Self::NamespaceIgnored,
         Self::GroupUnordered,
+        Self::TopicMissing,
+        Self::SendsRejected,
+        Self::SendsFailing,
+        Self::HandshakesFailing,
+        Self::QueueOverloaded,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -224,6 +239,11 @@ impl Kind {
             Self::GroupUnordered => "group-unordered",
             Self::DiskFilling => "disk-filling",
             Self::UnconsumedDeleted => "unconsumed-deleted",
+            Self::TopicMissing => "topic-missing",
+            Self::SendsRejected => "sends-rejected",
+            Self::SendsFailing => "sends-failing",
+            Self::HandshakesFailing => "handshakes-failing",
+            Self::QueueOverloaded => "queue-overloaded",
         }
     }
 
@@ -235,7 +255,13 @@ impl Kind {
     /// Returns true if [`Finding::name`] is a consumer group whose consumers have the problem.
     pub fn is_about_consumers(self) -> bool {
         (Self::QueueBlockedByMessage as u8..=Self::MessagesSkipped as u8).contains(&(self as u8))
-            || matches!(self, Self::GroupFailing | Self::UnconsumedDeleted | Self::GroupUnordered)
+            || matches!(
+                self,
+                Self::GroupFailing
+                    | Self::UnconsumedDeleted
+                    | Self::GroupUnordered
+                    | Self::QueueOverloaded
+            )
     }
 
     /// Returns true for an error, and false for a warning.
@@ -291,7 +317,7 @@ impl Finding {
             Kind::DecommissionPending => {
                 format!("resume with `hotfire broker decommission {broker}`, or add `--cancel`")
             }
-            Kind::TopicDiffers => format!("repeat `hotfire topic update {name}`"),
+            Kind::TopicDiffers => format!("repeat the last `hotfire topic` command for {name}"),
             Kind::GroupDiffers => format!("repeat the last `hotfire group` command for {name}"),
             Kind::SettingDiffers => format!("run `hotfire broker config {name}=VALUE`"),
             Kind::QuotaDiffers => format!("repeat the last `hotfire quota` command for {name}"),

@@ -89,6 +89,15 @@ impl Gateway {
         Some(Finding { fix, ..self.finding(Kind::CertificateExpiring, "", detail) })
     }
 
+    fn failing_handshakes(&self) -> Option<Finding> {
+        let detail = "the TLS handshakes of a client keep failing at the gateway".to_owned();
+        let fix = "find the client in the gateway's log, give it TLS settings with the cluster's \
+                   current CA, and restart the client"
+            .to_owned();
+        let finding = Finding { fix, ..self.finding(Kind::HandshakesFailing, "", detail) };
+        self.report.has_failing_handshakes.then_some(finding)
+    }
+
     /// Returns a finding if the gateway stays not ready although one of its brokers has a leader.
     fn lasting_unreadiness(&self, survey: &Survey) -> Option<Finding> {
         let served = &self.report.brokers;
@@ -152,6 +161,7 @@ impl Gateways {
                 findings.push(gateway.silence());
                 continue;
             }
+            findings.extend(gateway.failing_handshakes());
             let mut causes = gateway.missing_ports(&survey.known);
             for broker in survey.known.brokers.keys() {
                 causes.extend(gateway.failed_connections(survey, broker));

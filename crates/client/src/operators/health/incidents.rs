@@ -45,7 +45,15 @@ impl Survey {
 
     fn explains(&self, cause: &Finding, other: &Finding) -> bool {
         let is_same_broker = cause.broker == other.broker;
+        if is_same_broker && other.kind == Kind::SendsFailing {
+            return stops_sends(cause);
+        }
         match cause.kind {
+            // The topics of a stopped broker have no route, and creating them elsewhere would not help.
+            Kind::BrokerMissing => {
+                other.kind == Kind::TopicMissing
+                    || is_same_broker && other.kind == Kind::MessagesWithheld
+            }
             Kind::TierConflict => {
                 cause.needs_restore()
                     && is_same_broker
@@ -86,6 +94,15 @@ impl Survey {
     }
 }
 
+/// Returns true if the broker of `finding` rejects sends because of it.
+fn stops_sends(finding: &Finding) -> bool {
+    finding.needs_restore()
+        || matches!(
+            finding.kind,
+            Kind::BrokerMissing | Kind::DiskFull | Kind::DiskStalled | Kind::DecommissionPending
+        )
+}
+
 /// The [`depth`] of a finding that explains no other finding.
 const NO_CAUSE: u8 = 3;
 
@@ -93,7 +110,7 @@ const NO_CAUSE: u8 = 3;
 fn depth(finding: &Finding) -> u8 {
     match finding.kind {
         Kind::TierConflict | Kind::DiskStalled | Kind::DiskFull => 0,
-        Kind::ReplicaOutOfSync => 1,
+        Kind::ReplicaOutOfSync | Kind::BrokerMissing | Kind::DecommissionPending => 1,
         Kind::NamesrvUnreachable if finding.broker.is_empty() => 2,
         _ => NO_CAUSE,
     }

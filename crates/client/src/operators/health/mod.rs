@@ -19,6 +19,7 @@ mod known;
 mod masters;
 mod members;
 mod metrics;
+mod rejections;
 mod report;
 mod settings;
 mod survey;

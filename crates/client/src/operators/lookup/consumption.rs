@@ -86,6 +86,9 @@ pub(super) async fn fetch(
     let routing = routing.unwrap_or_default();
     let newest = copies.last().map_or(stored.physical_offset, |copy| copy.physical_offset);
     let mut events = popped.as_ref().map(|history| history.events.clone());
+    if let Some(reset) = routing.reset.as_ref().filter(|reset| !reset.events.is_empty()) {
+        events.get_or_insert_default().splice(..0, reset.events.iter().cloned());
+    }
     let scheduled = scheduled.filter(|retry| retry.physical_offset > newest);
     let status = match (scheduled, copies.last()) {
         (Some(retry), _) => {
@@ -156,7 +159,8 @@ async fn first_delivery(
     if let Some(status) = popped.as_ref().and_then(|history| lease_status(source, history)) {
         return Ok(status);
     }
-    let last = popped.as_ref().and_then(|it| it.events.last());
+    let before_reset = routing.reset.as_ref().and_then(|reset| reset.events.last());
+    let last = popped.as_ref().and_then(|it| it.events.last()).or(before_reset);
     if let Some(last) = last.filter(|it| it.kind == PopEventKind::Acknowledged) {
         return Ok(match last.attempt.saturating_sub(1) {
             0 => Status::Consumed,
@@ -175,7 +179,11 @@ async fn first_delivery(
         _ if routing.is_deferred => Status::Pending { ahead: 0 },
         // The broker does not record the filter with which a message was read.
         Some(_) if routing.rejecting > 0 => Status::Unknown { reason: Reason::FiltersDiffer },
-        Some(_) => Status::Consumed,
+        Some(_) => match routing.reset.as_ref().map(|reset| reset.at_ms) {
+            Some(Some(reset_ms)) => Status::Skipped { reset_ms },
+            Some(None) => Status::Unknown { reason: Reason::ResetUnknown },
+            None => Status::Consumed,
+        },
         None => Status::Unknown { reason: Reason::NoOffset },
     })
 }

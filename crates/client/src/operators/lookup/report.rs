@@ -149,6 +149,11 @@ pub enum Status {
         /// The cause.
         reason: Reason,
     },
+    /// An offset reset has moved the group past the message before the group committed the message.
+    Skipped {
+        /// The time of the reset.
+        reset_ms: u64,
+    },
 }
 
 /// The cause of an unknown status. It is serialized as its message.
@@ -170,6 +175,9 @@ pub enum Reason {
     /// A query failed.
     #[error(transparent)]
     Failed(ClientError),
+    /// The group has passed the message, but the broker has restarted since a later offset reset.
+    #[error("the group has consumed the message, or an earlier offset reset has skipped it")]
+    ResetUnknown,
 }
 
 impl Serialize for Reason {

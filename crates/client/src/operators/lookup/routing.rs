@@ -1,7 +1,7 @@
 //! The broker's report on how a group's filters and its POP retry topic affect one message.
 
 use message::{MessageExt, PhysicalOffset, QueueOffset, topic};
-use protocol::body::PopHistory;
+use protocol::body::{PopEvent, PopHistory};
 use protocol::header::GetPopHistoryRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use serde::Deserialize;
@@ -31,6 +31,17 @@ pub(super) struct Routing {
     /// True if the message will be transferred when its filter returns.
     pub(super) is_deferred: bool,
     retries: Vec<Retry>,
+    pub(super) reset: Option<Reset>,
+}
+
+/// An offset reset that has skipped the message, or may have.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Reset {
+    /// The time of the reset, or `None` if its effect is unknown.
+    pub(super) at_ms: Option<u64>,
+    /// The POP events of the message before the reset.
+    pub(super) events: Vec<PopEvent>,
 }
 
 /// A record of the message in the POP retry topic.

@@ -180,8 +180,12 @@ impl Join {
         for plan in planner.plan()?.iter().filter(|plan| plan.server == server) {
             files::update_directory(&path, &plan.contents)?;
         }
+        let additions = match super::report::missing_files(&path).join(" and ") {
+            files if files.is_empty() => files,
+            files => format!(" add {files} from another host,"),
+        };
         output::status(&format!(
-            "Copy {} to {host}, and run it with `hotfire node`. Waiting for the node.",
+            "Copy {} to {host},{additions} and run it with `hotfire node`. Waiting for the node.",
             path.display()
         ));
         let address = host.with_port(PEER_PORT);

@@ -100,7 +100,7 @@ impl Report {
 
 /// Returns the files that the broker of `directory` needs for its bucket, unless a copy of the directory
 /// includes them. The generator cannot write those files.
-fn missing_files(directory: &Path) -> Vec<String> {
+pub(super) fn missing_files(directory: &Path) -> Vec<String> {
     let text = read_optional(&directory.join(BROKER_CONF)).ok().flatten().unwrap_or_default();
     let Ok(settings) = values(BROKER_CONF, &text) else { return Vec::new() };
     let is_included = |file: &str| Path::new(file).is_relative() && directory.join(file).exists();

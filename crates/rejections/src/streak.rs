@@ -1,0 +1,116 @@
+//! Decides when repeated rejections begin and cease to be a problem.
+
+use std::time::Duration;
+
+use runtime::Monotonic;
+
+use crate::cause::Cause;
+
+/// The number of rejections from which they are not stray requests.
+pub(crate) const COUNT_MIN: u64 = 10;
+/// The longest interval within a streak. It exceeds the five minutes that Kubernetes waits before it
+/// restarts a failing container.
+const INTERVAL_MAX: Duration = Duration::from_mins(6);
+/// The shortest time for which a report outlasts the last rejection.
+const REPORT_TIME_MIN: Duration = Duration::from_mins(1);
+/// The number of mean intervals for which a report outlasts the last rejection.
+const REPORTED_INTERVALS: f64 = 3.0;
+/// The longest interval within a streak of a transient cause.
+const TRANSIENT_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// The duration from which a transient cause is reported. It exceeds a failover.
+const TRANSIENT_DURATION_MIN: Duration = Duration::from_secs(20);
+
+/// Consecutive rejections with one cause, account and topic.
+#[derive(Clone, Copy)]
+pub(crate) struct Streak {
+    cause: Cause,
+    pub(crate) count: u64,
+    pub(crate) first_at: Monotonic,
+    pub(crate) last_at: Monotonic,
+}
+
+impl Streak {
+    pub(crate) fn new(cause: Cause, now: Monotonic) -> Self {
+        Self { cause, count: 0, first_at: now, last_at: now }
+    }
+
+    pub(crate) fn add(&mut self, count: u64, now: Monotonic) {
+        if self.has_ended(now) {
+            *self = Self::new(self.cause, now);
+        }
+        self.count = self.count.saturating_add(count);
+        self.last_at = now;
+    }
+
+    /// Returns true if the next rejection starts a new streak.
+    pub(crate) fn has_ended(&self, now: Monotonic) -> bool {
+        now.since(self.last_at) >= self.quiet_time()
+    }
+
+    pub(crate) fn is_reported(&self, now: Monotonic) -> bool {
+        self.is_established() && !self.has_ended(now)
+    }
+
+    fn is_established(&self) -> bool {
+        match self.cause {
+            // An SDK gives up after its first denial.
+            Cause::Startup => true,
+            cause if cause.is_transient() => {
+                self.count >= COUNT_MIN && self.duration() >= TRANSIENT_DURATION_MIN
+            }
+            _ => self.count >= COUNT_MIN,
+        }
+    }
+
+    /// Returns the time without a rejection that ends the streak. It follows the client's pace, so that
+    /// a slow client stays reported, and the report of a repaired busy client ends soon.
+    fn quiet_time(&self) -> Duration {
+        if self.cause.is_transient() {
+            return TRANSIENT_INTERVAL_MAX;
+        }
+        if self.cause == Cause::Startup || !self.is_established() {
+            return INTERVAL_MAX;
+        }
+        let mean_interval = self.duration().div_f64(self.count as f64);
+        mean_interval.mul_f64(REPORTED_INTERVALS).clamp(REPORT_TIME_MIN, INTERVAL_MAX)
+    }
+
+    fn duration(&self) -> Duration {
+        self.last_at.since(self.first_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds for which `count` rejections at this interval stay reported after the last.
+    fn reported_seconds(cause: Cause, count: u64, interval_seconds: u64) -> usize {
+        let at = |seconds| Monotonic(Duration::from_secs(seconds));
+        let mut streak = Streak::new(cause, at(0));
+        (0..count).for_each(|number| streak.add(1, at(number * interval_seconds)));
+        let last = (count - 1) * interval_seconds;
+        (last..last + 1_000).take_while(|seconds| streak.is_reported(at(*seconds))).count()
+    }
+
+    #[test]
+    fn only_repeated_rejections_are_reported() {
+        assert_eq!(reported_seconds(Cause::Permission, 9, 1), 0);
+        assert_eq!(reported_seconds(Cause::Permission, 10, 1), 60);
+        assert_eq!(reported_seconds(Cause::Permission, 100, 360), 0);
+        assert_eq!(reported_seconds(Cause::Startup, 1, 1), 360);
+    }
+
+    #[test]
+    fn a_slow_client_stays_reported_between_its_requests() {
+        assert_eq!(reported_seconds(Cause::InvalidMessage, 10, 100), 270);
+        assert_eq!(reported_seconds(Cause::InvalidMessage, 100, 300), 360);
+    }
+
+    #[test]
+    fn a_transient_cause_must_outlast_a_failover() {
+        assert_eq!(reported_seconds(Cause::Unavailable, 20, 1), 0);
+        assert_eq!(reported_seconds(Cause::Unavailable, 21, 1), 10);
+        assert_eq!(reported_seconds(Cause::Unavailable, 100, 10), 0);
+    }
+}
