@@ -14,6 +14,7 @@ use crate::services::pop::delivery::{read_leased, store_dead_letter};
 use crate::services::pop::leases::{Handle, Mode};
 use crate::services::pop::request::ORDERED;
 use crate::services::pop::service::{GroupQueue, Pops};
+use crate::services::pop::table::GroupLeases;
 
 /// Moves a leased message to the dead letter topic, and waits until the move is durable.
 pub(crate) async fn move_to_dead_letters(
@@ -46,7 +47,7 @@ pub(crate) async fn move_to_dead_letters(
         let update = Update { remove: vec![offset], ..leases.new_update() };
         break queue.update(pops, leases, update)?;
     };
-    wake(pops, queue);
+    wake(pops, &pops.table.of(queue.topic, queue.group), queue);
     pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
     Ok(())
 }
@@ -110,7 +111,7 @@ pub(crate) async fn acknowledge(
         outcome.ticket = Some(queue.update(pops, leases, update)?);
         pops.record(leases, PopEventKind::Acknowledged, None, &acknowledged);
         if handle.is_ordered || was_full {
-            wake(pops, queue);
+            wake(pops, &group_leases, queue);
         }
     }
     runtime::sim_assert!(
@@ -147,13 +148,14 @@ pub(crate) async fn change_lease(
         }
     }
     // The lease may now expire sooner.
-    wake(pops, queue);
+    wake(pops, &group_leases, queue);
     Ok((ticket, lease))
 }
 
 /// Wakes the requests that are waiting for the queue's messages.
-fn wake(pops: &Pops, queue: &GroupQueue<'_>) {
-    pops.table.wake(queue.topic, queue.group);
+fn wake(pops: &Pops, group_leases: &GroupLeases, queue: &GroupQueue<'_>) {
+    group_leases.freed.notify_queue(queue.queue_id);
+    // The requests for each queue of a topic also read its retries.
     if let Some(origin) = topic::pop_retry_origin(queue.topic, queue.group) {
         pops.table.wake(origin, queue.group);
     }

@@ -228,7 +228,7 @@ async fn try_lease(
         if let Some((offset, _)) = selection.foreign.first() {
             leases.reserve(pop.mode, &selection.foreign);
             found.has_left_foreign = true;
-            group_leases.freed.notify_waiters();
+            group_leases.freed.notify_all();
             if pop.mode.is_ordered {
                 record_blocked(pops, pop.group, &selection.queue, *offset);
             }

@@ -13,6 +13,7 @@ pub(crate) mod deadlines;
 pub(crate) mod delivery;
 pub(crate) mod expiring;
 pub(crate) mod foreign;
+mod freed;
 pub(crate) mod history;
 mod isolation;
 pub(crate) mod leases;

@@ -97,12 +97,13 @@ pub(crate) async fn receive(
     };
     let mut waiter = None;
     let mut has_waited = false;
+    let freed = group_leases.freed.of(poll.queue_id);
     let found = loop {
         if poll.is_cancelled() {
             break Found::default();
         }
         // Register before reading, so that no notification is missed.
-        let freed = group_leases.freed.notified();
+        let freed = freed.notified();
         let (group, queues) = resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
         // The gRPC endpoint derives the mode from a setting, which can change during a wait.
         if has_waited && pop.auto_renew.is_some() && group.consume_message_orderly != is_ordered {
@@ -324,8 +325,9 @@ pub(crate) async fn wait_for_message(
         filter: filter.map_or(0, pool_of),
     };
     let mut waiter: Option<Waiter<'_>> = None;
+    let freed = group_leases.as_ref().map(|leases| leases.freed.of(poll.queue_id));
     loop {
-        let freed = group_leases.as_ref().map(|it| it.freed.notified());
+        let freed = freed.as_ref().map(|signal| signal.notified());
         let (config, queues) = resolve(tables, topic, group, poll.queue_id).await?;
         let mut mixed = None;
         if let (Some(pops), Some(name), Some(filter)) = (pops, poll.client, filter) {

@@ -6,9 +6,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use runtime::sync::Mutex;
-use tokio::sync::Notify;
 
 use crate::log::Machine;
+use crate::services::pop::freed::Freed;
 use crate::services::pop::views::QueueViews;
 use crate::services::pop::waiters::Waiters;
 
@@ -24,8 +24,7 @@ pub(crate) struct GroupLeases {
     /// The leases by queue ID. The lock is held while messages are read, so that no two consumers
     /// receive the same message. It is never held during a wait for the bucket.
     pub(crate) queues: tokio::sync::Mutex<QueueViews>,
-    /// Wakes the watchers when a message may have become available earlier than expected.
-    pub(crate) freed: Notify,
+    pub(crate) freed: Freed,
     pub(crate) waiters: Waiters,
 }
 
@@ -89,14 +88,14 @@ impl PopTable {
     /// Wakes the group's waiting requests after its offsets were changed.
     pub(crate) fn wake(&self, topic: &str, group: &str) {
         if let Some(popped) = self.groups.lock().get(&(topic.to_owned(), group.to_owned())) {
-            popped.freed.notify_waiters();
+            popped.freed.notify_all();
         }
     }
 
     /// Wakes all of the group's waiting requests, and not only the watchers.
     pub(super) fn wake_all(&self, topic: &str, group: &str) {
         if let Some(popped) = self.groups.lock().get(&(topic.to_owned(), group.to_owned())) {
-            popped.freed.notify_waiters();
+            popped.freed.notify_all();
             popped.waiters.wake_all();
         }
     }
