@@ -96,8 +96,8 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Restricts the key exchange to X25519. The simulator sets this option, because P-384, which
-    /// rustls selects otherwise, would take more than half of the CPU time of a run.
+    /// Restricts the key exchange to X25519. The simulator sets this option, because a client
+    /// would otherwise compute a key share for P-384, which is slow.
     #[doc(hidden)]
     #[must_use]
     pub fn only_x25519(mut self) -> Self {
@@ -124,15 +124,37 @@ impl TlsOptions {
 /// The prepared configuration from which handshakes start.
 pub(crate) struct Prepared {
     pub(crate) mode: Mode,
-    pub(crate) server: Arc<ServerConfig>,
-    /// `server` with the application protocol `h2`, without which gRPC clients do not connect.
-    pub(crate) http2_server: Arc<ServerConfig>,
+    /// The configurations for clients that offer X25519. rustls would otherwise select P-384, which
+    /// costs three times as much.
+    pub(crate) x25519: ServerConfigs,
+    pub(crate) any_group: ServerConfigs,
     pub(crate) connector: Option<TlsConnector>,
     pub(crate) options: TlsOptions,
     /// The configuration of the gRPC listener, if it differs.
     pub(crate) grpc: Option<Arc<Prepared>>,
     pub(crate) expires_at_ms: Option<u64>,
     pub(crate) shared_names: SharedNames,
+}
+
+/// A server's configuration for each application protocol.
+pub(crate) struct ServerConfigs {
+    pub(crate) plain: Arc<ServerConfig>,
+    /// Has the application protocol `h2`, without which gRPC clients do not connect.
+    pub(crate) http2: Arc<ServerConfig>,
+}
+
+impl ServerConfigs {
+    fn new(plain: ServerConfig) -> Self {
+        let mut http2 = plain.clone();
+        http2.alpn_protocols = vec![HTTP2.to_vec()];
+        Self { plain: plain.into(), http2: http2.into() }
+    }
+}
+
+fn only_x25519(mut provider: Arc<CryptoProvider>) -> Arc<CryptoProvider> {
+    let groups = &mut Arc::make_mut(&mut provider).kx_groups;
+    groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
+    provider
 }
 
 impl Prepared {
@@ -153,8 +175,7 @@ impl Prepared {
         mut provider: Arc<CryptoProvider>,
     ) -> Result<Self, TlsError> {
         if options.uses_only_x25519 {
-            let groups = &mut Arc::make_mut(&mut provider).kx_groups;
-            groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
+            provider = only_x25519(provider);
         }
         let connector = client
             .map(|client| connector(client, options, &shared_names, &provider))
@@ -172,13 +193,17 @@ impl Prepared {
             _ => None,
         };
         let expires_at_ms = first_expiry_ms(server, client);
-        let (mode, server) = (server.mode, server_config(server, &provider)?);
-        let mut http2_server = server.clone();
-        http2_server.alpn_protocols = vec![HTTP2.to_vec()];
+        let own = match &server.identity {
+            Some(identity) => identity.read(&provider)?,
+            None => self_signed(&provider)?,
+        };
+        let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(own));
+        let any_group = server_config(server, resolver.clone(), &provider)?;
+        let x25519 = server_config(server, resolver, &only_x25519(provider))?;
         Ok(Self {
-            mode,
-            server: server.into(),
-            http2_server: http2_server.into(),
+            mode: server.mode,
+            x25519: ServerConfigs::new(x25519),
+            any_group: ServerConfigs::new(any_group),
             connector,
             options,
             grpc,
@@ -217,13 +242,9 @@ pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
 
 fn server_config(
     tls: &ServerTls,
+    resolver: Arc<dyn ResolvesServerCert>,
     provider: &Arc<CryptoProvider>,
 ) -> Result<ServerConfig, TlsError> {
-    let own = match &tls.identity {
-        Some(identity) => identity.read(provider)?,
-        None => self_signed(provider)?,
-    };
-    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(own));
     let config = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?;
     let config = match tls.client_auth {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use runtime::{Boxed, HandshakeError, Stream, StreamBackend};
+use rustls::NamedGroup;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -174,8 +175,11 @@ async fn accept(
     is_open: bool,
 ) -> io::Result<TlsStream<Replayed>> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let offers_http2 = start.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == HTTP2));
-    let config = if offers_http2 && !is_open { &ready.http2_server } else { &ready.server };
+    let hello = start.client_hello();
+    let offers_http2 = hello.alpn().is_some_and(|mut it| it.any(|it| it == HTTP2));
+    let offers_x25519 = hello.named_groups().is_some_and(|all| all.contains(&NamedGroup::X25519));
+    let configs = if offers_x25519 { &ready.x25519 } else { &ready.any_group };
+    let config = if offers_http2 && !is_open { &configs.http2 } else { &configs.plain };
     start.into_stream(config.clone()).await.map(TlsStream::from)
 }
 
