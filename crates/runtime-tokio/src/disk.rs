@@ -17,6 +17,7 @@ use bytes::Bytes;
 use runtime::sync::Mutex;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, SegmentBackend, SegmentFile};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::file::{BackingFile, quota_as_full};
@@ -486,6 +487,24 @@ impl<S: BackingFile> SegmentBackend for AsyncSegment<S> {
 
     fn is_loaded(&self, range: Range<u64>) -> bool {
         self.segment.is_loaded(range)
+    }
+
+    fn slice_if_loaded(&self, offset: u64, len: u64) -> Option<io::Result<Bytes>> {
+        self.segment.slice_if_loaded(offset, len)
+    }
+
+    fn load_slice(&self, offset: u64, len: u64) -> Boxed<'_, io::Result<Bytes>> {
+        /// Leaves most blocking threads to the writers if the device is slow.
+        static READS: Semaphore = Semaphore::const_new(64);
+        let segment = self.segment.clone();
+        Box::pin(async move {
+            let permit = READS.acquire().await;
+            let reading = self.handle.spawn_blocking(move || {
+                let _permit = permit;
+                segment.slice(offset, len)
+            });
+            reading.await.map_err(io::Error::other)?
+        })
     }
 
     fn release(&self, range: Range<u64>) {

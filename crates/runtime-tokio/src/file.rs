@@ -143,6 +143,10 @@ pub(crate) trait BackingFile: Clone + Send + Sync + 'static {
         true
     }
     fn is_loaded(&self, range: Range<u64>) -> bool;
+    /// Returns `None` if the read would block on the device.
+    fn slice_if_loaded(&self, offset: u64, len: u64) -> Option<io::Result<Bytes>> {
+        self.is_loaded(offset..offset.saturating_add(len)).then(|| self.slice(offset, len))
+    }
     fn pin(&self, pinned: bool) -> io::Result<()>;
 }
 

@@ -11,22 +11,29 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
-use crate::direct_read;
 use crate::file::{BackingFile, write_parts};
 use crate::memory::{self, Advice};
 use crate::open_file::OpenFile;
+use crate::{direct_read, platform};
 
 /// A sparse file. Clones share the descriptor.
 #[derive(Clone)]
 pub(crate) struct Sparse {
     file: Arc<OpenFile>,
     len: u64,
+    /// Set if the file system cannot tell whether a read would block, as on tmpfs.
+    lacks_cached_reads: Arc<AtomicBool>,
 }
 
 impl Sparse {
+    fn new(file: File, len: u64) -> Self {
+        Self { file: Arc::new(OpenFile::new(file)), len, lacks_cached_reads: Arc::default() }
+    }
+
     /// Creates a zero-filled file without allocating blocks. Removes the file on failure.
     pub(crate) fn create(path: &Path, len: u64) -> io::Result<Self> {
         let file =
@@ -35,7 +42,7 @@ impl Sparse {
             // Ignore a cleanup failure, because the original error is more informative.
             let _ = std::fs::remove_file(path);
         })?;
-        Ok(Self { file: Arc::new(OpenFile::new(file)), len })
+        Ok(Self::new(file, len))
     }
 
     /// Opens an existing file at its current length. Falls back to read-only if the file is not
@@ -47,7 +54,7 @@ impl Sparse {
             both => both?,
         };
         let len = file.metadata()?.len();
-        Ok(Self { file: Arc::new(OpenFile::new(file)), len })
+        Ok(Self::new(file, len))
     }
 
     fn check_range(&self, offset: u64, len: usize) -> io::Result<()> {
@@ -80,6 +87,25 @@ impl BackingFile for Sparse {
             Ok(()) => Ok(bytes.into()),
             Err(_) => direct_read::read(&self.file, offset, len),
         }
+    }
+
+    fn slice_if_loaded(&self, offset: u64, len: u64) -> Option<io::Result<Bytes>> {
+        let buffer_len = usize::try_from(len).unwrap_or(usize::MAX);
+        if let Err(error) = self.check_range(offset, buffer_len) {
+            return Some(Err(error));
+        }
+        if !self.lacks_cached_reads.load(Ordering::Relaxed) {
+            let mut bytes = vec![0; buffer_len];
+            match platform::read_cached(&self.file, &mut bytes, offset) {
+                Ok(read) if read == buffer_len => return Some(Ok(bytes.into())),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                    self.lacks_cached_reads.store(true, Ordering::Relaxed);
+                }
+                // The blocking read reports any error.
+                _ => return None,
+            }
+        }
+        Some(self.slice(offset, len))
     }
 
     /// Blocks until the whole file is durable, because the kernel cannot fsync only a range.
@@ -127,5 +153,15 @@ mod tests {
         assert!((1 << 20) + 2 <= sparse.data_end().unwrap());
         assert!(std::fs::metadata(&path).unwrap().blocks() * 512 < 1 << 29);
         assert_eq!(Sparse::open(&path).unwrap().len(), 1 << 30);
+    }
+
+    #[test]
+    fn written_bytes_are_read_without_blocking() {
+        let dir = tempfile::tempdir().unwrap();
+        let sparse = Sparse::create(&dir.path().join("sparse"), 8192).unwrap();
+        sparse.write_at(4095, &[b"ab"]).unwrap();
+        assert_eq!(sparse.slice_if_loaded(4095, 2).unwrap().unwrap()[..], *b"ab");
+        let past_end = sparse.slice_if_loaded(8191, 2).unwrap().unwrap_err();
+        assert_eq!(past_end.kind(), io::ErrorKind::InvalidInput);
     }
 }

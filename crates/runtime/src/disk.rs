@@ -185,6 +185,17 @@ pub trait SegmentBackend: Send + Sync {
     fn load(&self, range: Range<u64>) -> Boxed<'_, ()>;
     /// See [`SegmentFile::is_loaded`].
     fn is_loaded(&self, range: Range<u64>) -> bool;
+    /// Returns the slice, or `None` if reading it would block on the device.
+    fn slice_if_loaded(&self, offset: u64, len: u64) -> Option<io::Result<Bytes>> {
+        self.is_loaded(offset..offset.saturating_add(len)).then(|| self.slice(offset, len))
+    }
+    /// Returns the slice without blocking the caller's thread.
+    fn load_slice(&self, offset: u64, len: u64) -> Boxed<'_, io::Result<Bytes>> {
+        Box::pin(async move {
+            self.load(offset..offset.saturating_add(len).min(self.len())).await;
+            self.slice(offset, len)
+        })
+    }
     /// See [`SegmentFile::release`].
     fn release(&self, range: Range<u64>);
     /// See [`SegmentFile::reload`].
@@ -615,6 +626,17 @@ impl SegmentFile {
     /// page of the range cannot be read.
     pub fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         self.backend.slice(offset, len)
+    }
+
+    /// Like [`SegmentFile::slice`], but does not block other tasks if the bytes are not in memory.
+    ///
+    /// # Errors
+    /// See [`SegmentFile::slice`].
+    pub async fn read(&self, offset: u64, len: u64) -> io::Result<Bytes> {
+        match self.backend.slice_if_loaded(offset, len) {
+            Some(slice) => slice,
+            None => self.backend.load_slice(offset, len).await,
+        }
     }
 
     /// Hints that the caller is about to take this slice. Hinting several slices first lets their

@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use runtime::sync::Mutex;
@@ -22,6 +23,8 @@ use crate::segment_set::{Segment, SegmentSet};
 
 /// The number of most recently appended bytes that are assumed to be in memory without checking.
 const RECENT_MAX: u64 = 64 << 20;
+/// The minimum time for which appended bytes are assumed to be in memory. The maximum is twice as long.
+const RECENT_TIME: Duration = Duration::from_secs(60);
 /// The size of a residency check and of a cold reader's first load, in bytes.
 pub(crate) const STEP_MIN: u64 = 256 << 10;
 /// The maximum size of a cold reader's load, in bytes.
@@ -43,8 +46,10 @@ const RESIDENT_LEN: u64 = 2 << 20;
 /// Schedules the cold reads of one log.
 pub(crate) struct ColdReads {
     clock: Clock,
-    /// The end of the log when it was opened. This process wrote everything after this offset.
-    opened_at: u64,
+    /// This process wrote everything after this offset, and did so recently.
+    young_from: AtomicU64,
+    /// The time at which `young_from` last advanced, and the end of the log at that time.
+    aged: Mutex<(Monotonic, u64)>,
     /// Limits the number of loads in flight.
     permits: Semaphore,
     /// The rate limit for loads. 0 means unlimited.
@@ -99,8 +104,9 @@ struct Reader {
 impl ColdReads {
     pub(crate) fn new(clock: Clock, config: &StoreConfig, opened_at: u64) -> Self {
         Self {
+            young_from: AtomicU64::new(opened_at),
+            aged: Mutex::new((clock.monotonic(), opened_at)),
             clock,
-            opened_at,
             permits: Semaphore::new(config.cold_reads_max.max(1)),
             bytes_per_s_max: config.cold_read_bytes_per_s_max,
             budget_free_at: Mutex::default(),
@@ -120,7 +126,18 @@ impl ColdReads {
 
     /// Returns the offset from which the log is known to be in memory, given that it ends at `end`.
     pub(crate) fn recent_from(&self, end: u64) -> u64 {
-        self.opened_at.max(end.saturating_sub(self.recent_max))
+        self.young_from.load(Ordering::Relaxed).max(end.saturating_sub(self.recent_max))
+    }
+
+    /// Stops assuming that old bytes are in memory, because the end of a quiet log can be evicted.
+    pub(crate) fn age(&self, end: u64) {
+        let now = self.clock.monotonic();
+        let mut aged = self.aged.lock();
+        let (at, earlier_end) = *aged;
+        if now.since(at) >= RECENT_TIME {
+            self.young_from.fetch_max(earlier_end, Ordering::Relaxed);
+            *aged = (now, end);
+        }
     }
 
     /// Returns the aligned range around `offset` if all of it is in memory. The result is cached,

@@ -63,7 +63,7 @@ impl Store {
         if runtime::buggify!("store: a scan of the delay index is slow") {
             self.clock().sleep(Duration::from_millis(200)).await;
         }
-        while let Some(entry) = scan.next().map_err(failed)? {
+        while let Some(entry) = scan.next().await.map_err(failed)? {
             if entry.due_ms < from_ms || self.delays().index().is_done(&entry) {
                 continue;
             }
@@ -101,7 +101,7 @@ impl Store {
                 "the delay index is corrupt; restart the broker to rebuild it",
             )));
         }
-        while let Some(entry) = scan.next().map_err(failed)? {
+        while let Some(entry) = scan.next().await.map_err(failed)? {
             if !index.is_done(&entry)
                 && (count >= READ_AT_ONCE || self.is_deliverable(entry.physical).await?)
             {
@@ -217,7 +217,7 @@ impl Store {
         mut look: impl FnMut(u64) -> bool + Send,
     ) -> std::io::Result<()> {
         let (mut scan, mut read) = (self.delays().index().scan(), 0_u64);
-        while let Some(entry) = scan.next()? {
+        while let Some(entry) = scan.next().await? {
             if !self.delays().index().is_done(&entry) && !look(entry.due_ms) {
                 break;
             }
@@ -243,7 +243,7 @@ impl Store {
         let mut scan = index.scan();
         let mut offsets = Vec::new();
         let mut read = 0_u64;
-        while let Some(entry) = scan.next()? {
+        while let Some(entry) = scan.next().await? {
             if !index.is_done(&entry) {
                 offsets.push(entry.physical);
             }

@@ -57,7 +57,11 @@ impl Store {
         };
         self.delays().index().drop_done(delivered, (progress.timers_ms, timers_read_to));
         self.delays().index().complete();
-        while !stop.is_stopped() && !self.has_role_ended() {
+        loop {
+            self.delays().index().load_due(self.clock().now_ms(), BATCH_MAX).await;
+            if stop.is_stopped() || self.has_role_ended() {
+                return;
+            }
             let changed = self.delays().index().changed().reached();
             let now_ms = self.clock().now_ms();
             let now = self.clock().monotonic();

@@ -115,6 +115,24 @@ pub(crate) fn populate(mapping: &MmapRaw, range: Range<usize>) -> bool {
     !populated.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
 }
 
+/// Reads the bytes at `offset` up to the first page that is not cached, and returns their number.
+/// Returns `Unsupported` if the kernel or the file system cannot read without blocking.
+pub(crate) fn read_cached(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
+    let part = libc::iovec { iov_base: into.as_mut_ptr().cast(), iov_len: into.len() };
+    let offset = libc::off_t::try_from(offset).map_err(io::Error::other)?;
+    // SAFETY: `part` describes `into`, which is borrowed for the duration of the call.
+    let read = unsafe { libc::preadv2(file.as_raw_fd(), &part, 1, offset, libc::RWF_NOWAIT) };
+    usize::try_from(read).map_err(|_| {
+        let error = io::Error::last_os_error();
+        match error.raw_os_error() {
+            Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL | libc::EPERM) => {
+                io::ErrorKind::Unsupported.into()
+            }
+            _ => error,
+        }
+    })
+}
+
 /// Evicts the clean, unmapped pages of `range` from the page cache.
 pub(crate) fn evict(file: &File, range: Range<usize>) {
     let (from, len) = (range.start as i64, range.len() as i64);

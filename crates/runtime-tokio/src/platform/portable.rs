@@ -80,6 +80,11 @@ pub(crate) fn populate(_mapping: &MmapRaw, _range: Range<usize>) -> bool {
 /// Does nothing, so the kernel evicts the pages when it needs memory.
 pub(crate) fn evict(_file: &File, _range: Range<usize>) {}
 
+/// Returns `Unsupported`, because only Linux can read a file without blocking.
+pub(crate) fn read_cached(_file: &File, _into: &mut [u8], _offset: u64) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Returns false, because huge pages are unavailable.
 pub(crate) fn advise_huge_pages(_: &MmapRaw, _range: Range<usize>, _page_len: usize) -> bool {
     false

@@ -66,7 +66,7 @@ impl Cleaner {
         let mut samples = 0_u64;
         let mut total_len = 0_u64;
         for read in 1_u64.. {
-            let Some(entry) = scan.next().ok()? else { break };
+            let Some(entry) = scan.next().await.ok()? else { break };
             if (segment.base..segment.end()).contains(&entry.physical) && !index.is_done(&entry) {
                 total_len += valid_record_at(segment, entry.physical).ok()?.len() as u64;
                 samples += 1;

@@ -84,7 +84,7 @@ impl Cleaner {
         let mut held = Held { index, entries: Vec::new(), truncations };
         let (mut copied, mut end) = (0, 0);
         for read in 1_u64.. {
-            let entry = scan.next().map_err(|error| {
+            let entry = scan.next().await.map_err(|error| {
                 index.unreadable(&error);
                 format!("failed to read the delay index: {error}")
             })?;

@@ -200,6 +200,7 @@ impl Cleaner {
         let mut began = self.clock.monotonic();
         while self.until_due(began, &stop).await {
             began = self.clock.monotonic();
+            self.log.age_recent();
             if self.log.refusal().is_some() || self.pass(&stop).await.is_err() {
                 return;
             }

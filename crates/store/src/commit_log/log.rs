@@ -241,6 +241,11 @@ impl CommitLog {
         self.cold.recent_from(end)..end
     }
 
+    /// Removes old bytes from the [recent](Self::recent) range. Call it periodically.
+    pub(crate) fn age_recent(&self) {
+        self.cold.age(self.committed.reached());
+    }
+
     /// See [`ColdReads::resident_around`].
     pub(crate) fn resident_around(&self, segment: &Segment, offset: u64) -> Option<Range<u64>> {
         self.cold.resident_around(segment, offset)

@@ -332,7 +332,7 @@ impl Queue {
             }
             file => file?,
         };
-        file.slice(at * ENTRY_LEN - span.base, count.min(span.end_offset() - at) * ENTRY_LEN)
+        file.read(at * ENTRY_LEN - span.base, count.min(span.end_offset() - at) * ENTRY_LEN).await
     }
 
     /// Returns `count` encoded entries starting at `at`, if all of them are in the write buffer.

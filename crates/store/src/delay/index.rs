@@ -343,6 +343,16 @@ impl DelayIndex {
         &self.over_limit
     }
 
+    /// Loads the pages that [`DelayIndex::take_due`] will read while it holds the lock.
+    pub(crate) async fn load_due(&self, now_ms: u64, max: usize) {
+        let due_pages = |run: &Run| run.due_pages(now_ms, max as u64);
+        let needed = Vec::from_iter(self.state.lock().runs.iter().filter_map(due_pages));
+        for (file, range) in needed {
+            // `take_due` reports an unreadable page.
+            let _ = file.read(range.start, range.end - range.start).await;
+        }
+    }
+
     /// Takes up to `max` messages for delivery: first those whose retry is due at `now`, then those
     /// that are due at `now_ms`, earliest first.
     pub(crate) fn take_due(&self, now_ms: u64, now: Monotonic, max: usize) -> Vec<Entry> {
@@ -816,18 +826,19 @@ impl Scan {
     ///
     /// # Errors
     /// Returns an error if a page is corrupt or cannot be read.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
+    pub(crate) async fn next(&mut self) -> io::Result<Option<Entry>> {
         loop {
-            match self.next_of_any_run()? {
+            match self.next_of_any_run().await? {
                 Some(entry) if self.done.contains(&entry.physical) => {}
                 next => return Ok(next),
             }
         }
     }
 
-    fn next_of_any_run(&mut self) -> io::Result<Option<Entry>> {
+    async fn next_of_any_run(&mut self) -> io::Result<Option<Entry>> {
         let mut first: Option<(usize, Entry)> = None;
         for (at, reader) in self.readers.iter_mut().enumerate() {
+            reader.load_page().await?;
             if let Some(entry) = reader.peek()?
                 && first.is_none_or(|(_, first)| entry < first)
             {

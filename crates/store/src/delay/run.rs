@@ -3,6 +3,7 @@
 //! progress.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use runtime::{Disk, SegmentFile};
@@ -91,6 +92,22 @@ impl Run {
         self.reader.peek()
     }
 
+    /// Returns the part of the file that is read when up to `count` entries are taken at `now_ms`.
+    pub(super) fn due_pages(&self, now_ms: u64, count: u64) -> Option<(SegmentFile, Range<u64>)> {
+        let Reader { source: Source::File(file), page, page_at, len, .. } = &self.reader else {
+            return None;
+        };
+        let page_end = page_at + page.len() as u64;
+        let has_head = (*page_at..page_end).contains(&self.head);
+        if has_head && page.last()?.due_ms > now_ms {
+            return None;
+        }
+        let first = if has_head { page_end } else { self.head };
+        let end = (*len).min(self.head + count + 1);
+        let pages = first / PAGE_ENTRIES..end.div_ceil(PAGE_ENTRIES);
+        (first < end).then(|| (file.clone(), pages.start * PAGE_LEN..pages.end * PAGE_LEN))
+    }
+
     /// Returns a cursor over the remaining entries.
     pub(super) fn reader(&self) -> Reader {
         Reader { at: self.head, ..self.reader.clone() }
@@ -156,6 +173,30 @@ impl Reader {
         self.len - self.at
     }
 
+    /// Loads the page of the next entry, so that [`Reader::peek`] does not block.
+    pub(super) async fn load_page(&mut self) -> io::Result<()> {
+        if let Source::File(file) = &self.source
+            && self.at < self.len
+            && !self.has_page()
+        {
+            let bytes = file.read(self.at / PAGE_ENTRIES * PAGE_LEN, PAGE_LEN).await?;
+            self.set_page(&bytes)?;
+        }
+        Ok(())
+    }
+
+    fn has_page(&self) -> bool {
+        (self.page_at..self.page_at + self.page.len() as u64).contains(&self.at)
+    }
+
+    /// Decodes the page of the next entry.
+    fn set_page(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let first = self.at / PAGE_ENTRIES * PAGE_ENTRIES;
+        self.page = decode_page(bytes, (self.len - first).min(PAGE_ENTRIES) as usize)?;
+        self.page_at = first;
+        Ok(())
+    }
+
     /// Returns the next entry without advancing.
     pub(super) fn peek(&mut self) -> io::Result<Option<Entry>> {
         if self.at >= self.len {
@@ -165,12 +206,9 @@ impl Reader {
             Source::Memory(entries) => return Ok(entries.get(self.at as usize).copied()),
             Source::File(file) => file,
         };
-        if !(self.page_at..self.page_at + self.page.len() as u64).contains(&self.at) {
-            let number = self.at / PAGE_ENTRIES;
-            let bytes = file.slice(number * PAGE_LEN, PAGE_LEN)?;
-            let first = number * PAGE_ENTRIES;
-            self.page = decode_page(&bytes, (self.len - first).min(PAGE_ENTRIES) as usize)?;
-            self.page_at = first;
+        if !self.has_page() {
+            let bytes = file.slice(self.at / PAGE_ENTRIES * PAGE_LEN, PAGE_LEN)?;
+            self.set_page(&bytes)?;
         }
         Ok(self.page.get((self.at - self.page_at) as usize).copied())
     }

@@ -348,7 +348,7 @@ impl Saver {
         loop {
             while batch.len() < MERGED_AT_ONCE
                 && let Some(entry) =
-                    scan.next().inspect_err(|error| self.index.unreadable(error))?
+                    scan.next().await.inspect_err(|error| self.index.unreadable(error))?
             {
                 batch.push(entry);
             }

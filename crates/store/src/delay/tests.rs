@@ -2,7 +2,9 @@
 //! failures, saves, merges and crashes.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use runtime::sync::Watermark;
@@ -150,7 +152,13 @@ fn scan_omits_a_recalled_message_whose_done_marker_is_removed_meanwhile() {
     index.apply(&mut vec![Event::Parked(recalled), Event::Parked(pending), Event::Done(1)], 3);
     let mut scan = index.scan();
     assert_eq!(index.take_due(1, Monotonic(Duration::ZERO), 10), []);
-    let listed = std::iter::from_fn(|| scan.next().expect("the entries are in memory"));
+    let listed = std::iter::from_fn(|| {
+        let context = &mut Context::from_waker(Waker::noop());
+        let Poll::Ready(Ok(entry)) = pin!(scan.next()).poll(context) else {
+            panic!("the entries are in memory")
+        };
+        entry
+    });
     assert_eq!(listed.filter(|entry| !index.is_done(entry)).collect::<Vec<_>>(), [pending]);
 }
 

@@ -25,29 +25,29 @@ pub(super) enum ChainError {
 }
 
 /// Returns the number of the newest entry for `hash`, or 0 if there is none.
-pub(super) fn newest(head: &Head, hash: u32) -> Result<u32, ChainError> {
+pub(super) async fn newest(head: &Head, hash: u32) -> Result<u32, ChainError> {
     if let Some(number) = head.newest {
         return Ok(number);
     }
     let at = head.shape.slot_at(head.shape.slot_of(hash));
-    let bytes = head.file.slice(at, SLOT_LEN)?;
+    let bytes = head.file.read(at, SLOT_LEN).await?;
     let number = bytes.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
     if number == 0 {
-        check_sector(head, at / SECTOR_LEN)?;
+        check_sector(head, at / SECTOR_LEN).await?;
     }
     Ok(number)
 }
 
 /// Fails if a sector of slots is empty although entries belong to it. A full file has hardly any
 /// empty sectors, so the comparison is rare.
-fn check_sector(head: &Head, sector: u64) -> Result<(), ChainError> {
+async fn check_sector(head: &Head, sector: u64) -> Result<(), ChainError> {
     let start = sector * SECTOR_LEN;
-    let slots = head.file.slice(start, SECTOR_LEN.min(head.file.len() - start))?;
+    let slots = head.file.read(start, SECTOR_LEN.min(head.file.len() - start)).await?;
     if slots.iter().any(|byte| *byte != 0) {
         return Ok(());
     }
     let count = head.header.count.min(SAMPLED_ENTRIES_MAX);
-    let entries = head.file.slice(head.shape.entry_at(0), u64::from(count) * ENTRY_LEN)?;
+    let entries = head.file.read(head.shape.entry_at(0), u64::from(count) * ENTRY_LEN).await?;
     for (number, bytes) in (0..).zip(entries.as_chunks().0).skip(1) {
         let slot = head.shape.slot_of(Entry::decode(bytes).hash);
         if head.shape.slot_at(slot) / SECTOR_LEN == sector {
@@ -58,11 +58,11 @@ fn check_sector(head: &Head, sector: u64) -> Result<(), ChainError> {
 }
 
 /// Returns an entry of the chain for `hash`.
-pub(super) fn entry(head: &Head, hash: u32, number: u32) -> Result<Entry, ChainError> {
+pub(super) async fn entry(head: &Head, hash: u32, number: u32) -> Result<Entry, ChainError> {
     if number >= head.header.count {
         return Err(ChainError::Corrupt(number));
     }
-    let bytes = head.file.slice(head.shape.entry_at(number), ENTRY_LEN)?;
+    let bytes = head.file.read(head.shape.entry_at(number), ENTRY_LEN).await?;
     let entry = Entry::decode(bytes.first_chunk().ok_or(ChainError::Corrupt(number))?);
     let is_valid = head.shape.slot_of(entry.hash) == head.shape.slot_of(hash)
         && entry.previous < number

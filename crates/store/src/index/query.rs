@@ -160,10 +160,10 @@ impl Lookup<'_> {
         if self.timed && begin > self.request.end_ms.saturating_add(CLOCK_STEP_MS_MAX) {
             return Ok(());
         }
-        let mut number = chain::newest(head, self.hash)?;
+        let mut number = chain::newest(head, self.hash).await?;
         while number > 0 && !self.is_over() {
             self.entries_left -= 1;
-            let entry = chain::entry(head, self.hash, number)?;
+            let entry = chain::entry(head, self.hash, number).await?;
             if entry.hash == self.hash && !self.take(entry.physical).await? {
                 return Err(ChainError::Corrupt(number));
             }

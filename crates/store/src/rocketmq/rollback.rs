@@ -130,7 +130,7 @@ impl Store {
         let first_copy = self.find_queue(topic::TIMER, 0).map_or(0, |queue| queue.known_end().0);
         let index = self.delays().index();
         let (mut scan, mut count) = (index.scan(), 0_u64);
-        while let Some(entry) = scan.next()? {
+        while let Some(entry) = scan.next().await? {
             if !index.is_done(&entry) && self.copy_timer(&entry).await? {
                 count += 1;
                 if count.is_multiple_of(COPIES_PER_FLUSH) {
