@@ -85,10 +85,10 @@ impl FieldValue for bool {
 }
 
 macro_rules! number_field {
-    ($($number:ty: $expected:literal),*) => {$(
+    ($($number:ty: $set:ident, $expected:literal);*) => {$(
         impl FieldValue for $number {
             fn write(&self, name: &'static str, to: &mut ExtFields) {
-                to.set_number(name, self);
+                to.$set(name, (*self).into());
             }
 
             fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {
@@ -99,7 +99,11 @@ macro_rules! number_field {
     )*};
 }
 
-number_field!(i32: "a 32-bit integer", i64: "a 64-bit integer", f64: "a decimal number");
+number_field!(
+    i32: set_integer, "a 32-bit integer";
+    i64: set_integer, "a 64-bit integer";
+    f64: set_decimal, "a decimal number"
+);
 
 impl<T: FieldValue> FieldValue for Option<T> {
     fn write(&self, name: &'static str, to: &mut ExtFields) {

@@ -1,6 +1,7 @@
 //! A command's extension fields (`extFields`), which make up its custom header.
 
-use std::fmt::{Display, Write};
+use core::fmt::NumBuffer;
+use std::fmt::Write;
 use std::ops::Range;
 
 /// The initial capacities, in fields and in bytes, which are enough for most headers.
@@ -13,10 +14,27 @@ const INITIAL_BYTE_CAPACITY: usize = 320;
 /// limits the number that a decoder accepts.
 #[derive(Clone, Default)]
 pub struct ExtFields {
-    /// All inserted names and values, concatenated in one allocation.
+    /// Contains all inserted names and values, in one allocation.
     text: String,
-    /// The ranges of each name and value in `text`.
-    fields: Vec<(Range<usize>, Range<usize>)>,
+    fields: Vec<Field>,
+    /// Has the [`bit_of`] each inserted name, so that most missing names need no search.
+    bits: u64,
+}
+
+/// The ranges of a name and its value in the text.
+#[derive(Clone)]
+struct Field {
+    bit: u64,
+    name: Range<usize>,
+    value: Range<usize>,
+}
+
+/// Returns a number with one bit, which differs between most names of a header.
+#[inline]
+fn bit_of(name: &[u8]) -> u64 {
+    let byte = |at: usize| usize::from(name.get(at).copied().unwrap_or_default());
+    let hash = 7 * name.len() + 3 * byte(0) + byte(name.len().wrapping_sub(1));
+    1 << (hash % 64)
 }
 
 impl ExtFields {
@@ -28,9 +46,16 @@ impl ExtFields {
         Self::default()
     }
 
+    /// Creates an empty map whose fields are parts of `text`; see [`ExtFields::set_parts`].
+    pub(crate) fn within(text: &str) -> Self {
+        let fields = Vec::with_capacity(INITIAL_FIELD_CAPACITY);
+        Self { text: text.to_owned(), fields, bits: 0 }
+    }
+
     /// Returns the value of `name`.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.position(name).map(|at| &self.text[self.fields[at].1.clone()])
+        self.position(name.as_bytes()).map(|at| &self.text[self.fields[at].value.clone()])
     }
 
     /// Sets the value of `name`. An existing field keeps its position.
@@ -44,38 +69,50 @@ impl ExtFields {
     }
 
     /// Sets a field to a formatted number without allocating a temporary `String`.
-    pub(crate) fn set_number(&mut self, name: &str, value: impl Display) {
+    pub(crate) fn set_decimal(&mut self, name: &str, value: f64) {
         self.set_with(name, |text| {
             write!(text, "{value}").expect("writing to a String cannot fail")
         });
     }
 
+    /// Sets a field to an integer, without the cost of a formatter.
+    pub(crate) fn set_integer(&mut self, name: &str, value: i64) {
+        self.set(name, value.format_into(&mut NumBuffer::new()));
+    }
+
     fn set_with(&mut self, name: &str, push_value: impl FnOnce(&mut String)) {
-        if self.fields.is_empty() {
-            self.fields.reserve(INITIAL_FIELD_CAPACITY);
-            self.text.reserve(INITIAL_BYTE_CAPACITY);
+        if self.fields.capacity() == 0 {
+            self.fields = Vec::with_capacity(INITIAL_FIELD_CAPACITY);
+            self.text = String::with_capacity(INITIAL_BYTE_CAPACITY);
         }
         let start = self.text.len();
+        self.text.push_str(name);
         push_value(&mut self.text);
-        let value = start..self.text.len();
-        match self.position(name) {
-            Some(at) => self.fields[at].1 = value,
-            None => {
-                let name = self.push(name);
-                self.fields.push((name, value));
-            }
+        self.set_parts(start..start + name.len(), start + name.len()..self.text.len());
+    }
+
+    /// Sets a field whose name and value are already in the text, at character boundaries.
+    #[inline]
+    pub(crate) fn set_parts(&mut self, name: Range<usize>, value: Range<usize>) {
+        let bytes = &self.text.as_bytes()[name.clone()];
+        if let Some(at) = self.position(bytes) {
+            self.fields[at].value = value;
+            return;
         }
+        let bit = bit_of(bytes);
+        self.bits |= bit;
+        self.fields.push(Field { bit, name, value });
     }
 
     /// Removes `name` and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<String> {
-        let (_, value) = self.fields.remove(self.position(name)?);
-        Some(self.text[value].to_owned())
+        let field = self.fields.remove(self.position(name.as_bytes())?);
+        Some(self.text[field.value].to_owned())
     }
 
     /// Iterates over the names and values in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.fields.iter().cloned().map(|(name, value)| (&self.text[name], &self.text[value]))
+        self.fields.iter().cloned().map(|field| (&self.text[field.name], &self.text[field.value]))
     }
 
     /// Returns the number of fields.
@@ -88,20 +125,14 @@ impl ExtFields {
         self.fields.is_empty()
     }
 
-    fn position(&self, name: &str) -> Option<usize> {
+    #[inline]
+    fn position(&self, name: &[u8]) -> Option<usize> {
+        let bit = bit_of(name);
+        if self.bits & bit == 0 {
+            return None;
+        }
         let text = self.text.as_bytes();
-        let is_it = |known: &Range<usize>| {
-            // Most names differ in length, which is known without reading them.
-            known.len() == name.len()
-                && text[known.clone()].last() == name.as_bytes().last()
-                && &text[known.clone()] == name.as_bytes()
-        };
-        self.fields.iter().position(|(known, _)| is_it(known))
-    }
-
-    fn push(&mut self, text: &str) -> Range<usize> {
-        self.text.push_str(text);
-        self.text.len() - text.len()..self.text.len()
+        self.fields.iter().position(|field| field.bit == bit && text[field.name.clone()] == *name)
     }
 }
 

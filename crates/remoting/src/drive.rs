@@ -486,7 +486,7 @@ impl Driver {
             let command = decode(&frame)?;
             if command.is_response() {
                 self.resolve(command);
-            } else {
+            } else if !self.fast.as_mut().is_some_and(|fast| fast.accept_decoded(&command)) {
                 self.ordinary.start(command, number, context, &mut self.out);
                 number += 1;
             }

@@ -114,6 +114,12 @@ pub trait FastPath: Send {
     /// connection stops reading. A graceful shutdown waits for this number to reach 0.
     fn unanswered(&self) -> usize;
 
+    /// Receives each request that [`FastPath::serve`] has left, after it is decoded and in arrival
+    /// order. Returns true to accept it, and false to pass it on to the ordinary path.
+    fn accept_decoded(&mut self, _request: &RemotingCommand) -> bool {
+        false
+    }
+
     /// Returns a future that completes the accepted requests that have not taken effect yet. It is
     /// called when the connection has ended.
     fn take_unfinished(&mut self) -> Option<Boxed<'static, ()>> {

@@ -1,10 +1,8 @@
 //! The results of request handlers, and their conversion to responses.
 
 use protocol::body::Quota;
-use protocol::fast::peek;
-use protocol::frame::Frame;
 use protocol::limits::LimitError;
-use protocol::{BodyError, Cause, HeaderError, RemotingCommand, RequestCode, ResponseCode};
+use protocol::{BodyError, Cause, HeaderError, RemotingCommand, ResponseCode};
 use remoting::Reply;
 
 /// An error response: a code and a remark for the client.
@@ -23,6 +21,8 @@ pub(crate) struct Refusal {
     pub(crate) suppress_response: bool,
     /// Whether the request timed out while it waited for the log.
     pub(crate) is_timeout: bool,
+    /// Whether a repetition of the request fails too, although its code suggests a retry.
+    pub(crate) is_permanent: bool,
 }
 
 /// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
@@ -48,12 +48,18 @@ impl Refusal {
             retry_hold_ms: None,
             suppress_response: false,
             is_timeout: false,
+            is_permanent: false,
         }
     }
 
     /// Creates a SYSTEM_ERROR.
     pub(crate) fn system(remark: impl ToString) -> Self {
         Self::new(ResponseCode::SYSTEM_ERROR, remark.to_string())
+    }
+
+    /// Creates a SYSTEM_ERROR for an invalid request.
+    pub(crate) fn invalid(remark: impl ToString) -> Self {
+        Self { is_permanent: true, ..Self::system(remark) }
     }
 
     /// Creates a SERVICE_NOT_AVAILABLE error, after which clients try another broker.
@@ -105,13 +111,4 @@ pub(crate) type HandlerResult = Result<Reply, Refusal>;
 /// Returns a SUCCESS response to `request`, without a header or body.
 pub(crate) fn success(request: &RemotingCommand) -> RemotingCommand {
     RemotingCommand::response_to(request, ResponseCode::SUCCESS)
-}
-
-/// Returns the request code of a frame, or `None` if the frame is a response or malformed.
-pub(crate) fn request_code(frame: &Frame) -> Option<RequestCode> {
-    if let Some(head) = peek(frame) {
-        return (head.flag & RemotingCommand::RESPONSE_FLAG == 0).then_some(RequestCode(head.code));
-    }
-    let unusual = frame.decode().ok().filter(|command| !command.is_response());
-    unusual.map(|request| request.request_code())
 }

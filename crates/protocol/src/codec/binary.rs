@@ -73,7 +73,7 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
         }
         let name = String::from_utf8_lossy(fields.short("field name")?);
         let value = String::from_utf8_lossy(fields.long("field value")?);
-        ext_fields.insert(name, value);
+        ext_fields.set(&name, &value);
     }
     Ok(Head { code, language, version, opaque, flag, remark, ext_fields })
 }

@@ -43,6 +43,7 @@ fn decode_compact(header: &[u8]) -> Option<Head> {
     let number =
         |scan: &mut Scan<'_>| i32::try_from(json_scan::integer(scan.scalar()?.bytes)?).ok();
     let (mut head, mut scan) = (empty_head(), Scan { rest: header });
+    let mut has_fields = false;
     scan.members(|name, scan| {
         match name {
             b"code" => head.code = number(scan)?,
@@ -58,11 +59,17 @@ fn decode_compact(header: &[u8]) -> Option<Head> {
                 let remark = text(scan.scalar()?.plain()?)?;
                 head.remark = (!remark.is_empty()).then(|| remark.to_owned());
             }
-            b"extFields" if head.ext_fields.is_empty() => scan.members(|name, scan| {
-                let has_room = head.ext_fields.len() < ExtFields::COUNT_MAX;
-                let (name, value) = (text(name)?, text(scan.scalar()?.plain()?)?);
-                has_room.then(|| head.ext_fields.set(name, value))
-            })?,
+            b"extFields" if !has_fields => {
+                has_fields = true;
+                head.ext_fields = ExtFields::within(all);
+                scan.members(|name, scan| {
+                    let has_room = head.ext_fields.len() < ExtFields::COUNT_MAX;
+                    // ASCII characters delimit both parts.
+                    let name = json_scan::range_of(name, header);
+                    let value = json_scan::range_of(scan.scalar()?.plain()?, header);
+                    has_room.then(|| head.ext_fields.set_parts(name, value))
+                })?;
+            }
             b"serializeTypeCurrentRPC" => scan.scalar()?.plain().map(drop)?,
             _ => return None,
         }

@@ -9,18 +9,16 @@
 //! overload.
 
 use std::collections::VecDeque;
+use std::str::FromStr;
 use std::task::{self, Poll};
 
-use protocol::fast::pull_request_commit;
+use protocol::fast::code_hint;
 use protocol::frame::Frame;
-use protocol::header::{
-    PullMessageRequestHeader, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
-};
+use protocol::header::{QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader};
 use protocol::{RemotingCommand, RequestCode};
 use remoting::{Connection, Outbox};
 use runtime::Boxed;
 
-use crate::base::response::request_code;
 use crate::base::success;
 use crate::handlers::chaos::is_rebalancing;
 use crate::handlers::context::Context;
@@ -51,39 +49,35 @@ impl OffsetResponses {
         written
     }
 
-    /// Accepts an offset commit or a query for a known offset, and returns true if it did. Other
-    /// and malformed requests are left to the ordinary path. Pulls are left as well, after their
+    /// Accepts an [ordered](is_ordered) request, and returns true if it did. Malformed requests and
+    /// queries for unknown offsets are left to the ordinary path. Pulls are left as well, after their
     /// commit has been queued.
-    pub(crate) fn accept(&mut self, cx: &Context, connection: &Connection, frame: &Frame) -> bool {
-        if let Some(pull) = pull_request_commit(frame) {
-            if pull.sys_flag & COMMIT_OFFSET != 0 {
-                // The consumer's next commit repeats a rejected one.
-                let _ = commit::queue(
-                    &cx.pulls,
-                    connection,
-                    (pull.topic, pull.group, pull.queue_id),
-                    pull.offset,
-                );
-            }
-            return false;
-        }
-        match request_code(frame) {
+    pub(crate) fn accept(
+        &mut self,
+        cx: &Context,
+        connection: &Connection,
+        request: &RemotingCommand,
+    ) -> bool {
+        match request.request_code() {
             // Without a quorum, the ordinary path rejects the commit.
-            Some(RequestCode::UPDATE_CONSUMER_OFFSET) => {
-                cx.lacks_majority().is_none() && self.accept_commit(cx, connection, frame)
+            RequestCode::UPDATE_CONSUMER_OFFSET => {
+                cx.lacks_majority().is_none() && self.accept_commit(cx, connection, request)
             }
-            Some(RequestCode::QUERY_CONSUMER_OFFSET) => self.accept_query(cx, frame),
-            Some(RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE) => {
-                apply_pull_commit(cx, connection, frame);
+            RequestCode::QUERY_CONSUMER_OFFSET => self.accept_query(cx, request),
+            _ => {
+                queue_pull_commit(cx, connection, request);
                 false
             }
-            _ => false,
         }
     }
 
-    fn accept_commit(&mut self, cx: &Context, connection: &Connection, frame: &Frame) -> bool {
-        let Ok(request) = frame.decode() else { return false };
-        if request.is_oneway() && is_rebalancing(cx, &request) {
+    fn accept_commit(
+        &mut self,
+        cx: &Context,
+        connection: &Connection,
+        request: &RemotingCommand,
+    ) -> bool {
+        if request.is_oneway() && is_rebalancing(cx, request) {
             return true;
         }
 
@@ -91,16 +85,16 @@ impl OffsetResponses {
         if !request.is_oneway() && cx.upstream().is_some() {
             return false;
         }
-        let Ok(reply) = begin_commit(cx, connection, &request) else { return false };
+        let Ok(reply) = begin_commit(cx, connection, request) else { return false };
         if !request.is_oneway() {
+            let request = request.clone();
             let reply = async move { reply.await.unwrap_or_else(|error| error.reply_to(&request)) };
             self.0.push_back(Box::pin(reply));
         }
         true
     }
 
-    fn accept_query(&mut self, cx: &Context, frame: &Frame) -> bool {
-        let Ok(request) = frame.decode() else { return false };
+    fn accept_query(&mut self, cx: &Context, request: &RemotingCommand) -> bool {
         let Ok(header) = request.header::<QueryConsumerOffsetRequestHeader>() else { return false };
         let QueryConsumerOffsetRequestHeader { topic, consumer_group, queue_id, .. } = header;
         let log = cx.tables.log.clone();
@@ -113,6 +107,7 @@ impl OffsetResponses {
         };
         let deadline = cx.clock.monotonic() + QUERY_WAIT_MAX;
         let highest = cx.pulls.rewinds.highest_start((&topic, &consumer_group, queue_id));
+        let response = success(request);
         self.0.push_back(Box::pin(async move {
             let mut offset = known;
             // The previous owner of the queue may just have committed. If that commit is stuck,
@@ -123,23 +118,46 @@ impl OffsetResponses {
                 offset = log.machine.offset(&topic, &consumer_group, queue_id).unwrap_or(known);
             }
             let offset = offset.min(highest);
-            success(&request).with_header(&QueryConsumerOffsetResponseHeader { offset })
+            response.with_header(&QueryConsumerOffsetResponseHeader { offset })
         }));
         true
     }
 }
 
-/// Queues the offset commit of a pull whose header cannot be scanned in place.
-fn apply_pull_commit(cx: &Context, connection: &Connection, frame: &Frame) {
-    let Ok(request) = frame.decode() else { return };
-    let Ok(header) = request.header::<PullMessageRequestHeader>() else { return };
-    if header.sys_flag & COMMIT_OFFSET != 0 {
-        let (topic, group) = (&header.topic, &header.consumer_group);
-        let _ = commit::queue(
-            &cx.pulls,
-            connection,
-            (topic, group, header.queue_id),
-            header.commit_offset,
-        );
+/// Returns true if the start of a frame shows a request that can commit or query an offset.
+pub(super) fn may_be_about_offsets(frame: &Frame) -> bool {
+    code_hint(frame).is_some_and(is_about_offsets)
+}
+
+fn is_about_offsets(code: RequestCode) -> bool {
+    is_pull(code)
+        || matches!(code, RequestCode::UPDATE_CONSUMER_OFFSET | RequestCode::QUERY_CONSUMER_OFFSET)
+}
+
+/// Returns true if `request` commits or queries an offset.
+pub(super) fn is_ordered(request: &RemotingCommand) -> bool {
+    let code = request.request_code();
+    if !is_pull(code) {
+        return is_about_offsets(code);
+    }
+    number::<i32>(request, "sysFlag").is_some_and(|flags| flags & COMMIT_OFFSET != 0)
+}
+
+fn is_pull(code: RequestCode) -> bool {
+    matches!(code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
+}
+
+fn number<T: FromStr>(request: &RemotingCommand, name: &str) -> Option<T> {
+    request.ext_fields.get(name)?.parse().ok()
+}
+
+fn queue_pull_commit(cx: &Context, connection: &Connection, pull: &RemotingCommand) {
+    if let Some(topic) = pull.ext_fields.get("topic")
+        && let Some(group) = pull.ext_fields.get("consumerGroup")
+        && let Some(queue_id) = number(pull, "queueId")
+        && let Some(offset) = number(pull, "commitOffset")
+    {
+        // The consumer's next commit repeats a rejected one.
+        let _ = commit::queue(&cx.pulls, connection, (topic, group, queue_id), offset);
     }
 }

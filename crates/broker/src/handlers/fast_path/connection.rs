@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
+use protocol::RemotingCommand;
 use protocol::frame::Frame;
 use protocol::route::FORWARDS_TO_FIELD;
 use remoting::{Connection, FastPath, Outbox};
@@ -12,9 +13,9 @@ use runtime::Boxed;
 use crate::base::Refusal;
 use crate::base::throttled_responses::ThrottledResponses;
 use crate::handlers::context::Context;
-use crate::handlers::fast_path::commits::OffsetResponses;
+use crate::handlers::fast_path::commits::{self, OffsetResponses};
 use crate::handlers::fast_path::envelopes::Envelopes;
-use crate::handlers::fast_path::permissions::Permissions;
+use crate::handlers::fast_path::permissions::{self, Permissions};
 use crate::handlers::fast_path::sends::FastSendPath;
 use crate::services::cluster::envelope::is_envelope;
 use crate::services::cluster::forward_auth::Handshake;
@@ -201,7 +202,7 @@ impl FastPath for ConnectionPath {
         }
         self.serve_envelopes(frames, out);
         let read = self.cx.clock.monotonic();
-        let denied = self.permissions.take_denied(&self.cx, self.hosts.born.ip(), frames);
+        let mut denied = self.permissions.take_denied(&self.cx, self.hosts.born.ip(), frames);
         if let Some(forwarder) = &mut self.forwarder {
             forwarder.accept(self.hosts.born, frames, out);
         }
@@ -209,9 +210,17 @@ impl FastPath for ConnectionPath {
         if let Some(sends) = &mut self.sends {
             sends.serve(frames, read, skips_sends, out);
         }
-        let latest = self.cx.latest();
-        frames.retain(|frame| !self.offset_responses.accept(latest, &self.connection, frame));
+        // A commit must precede a later request of the same read, such as the release of a queue's lock.
+        let is_about_offsets = |frame: &mut Frame| commits::may_be_about_offsets(frame);
+        frames.splice(..0, denied.extract_if(.., is_about_offsets));
         frames.extend(denied);
+    }
+
+    fn accept_decoded(&mut self, request: &RemotingCommand) -> bool {
+        commits::is_ordered(request)
+            && self.cx.lacks_majority().is_none()
+            && permissions::permits(&self.cx, self.hosts.born.ip(), request)
+            && self.offset_responses.accept(self.cx.latest(), &self.connection, request)
     }
 
     fn poll_owed(&mut self, context: &mut task::Context<'_>, out: &mut Outbox) -> Poll<()> {
