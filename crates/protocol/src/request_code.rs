@@ -209,6 +209,7 @@ request_codes! {
     GET_QUOTAS = 330_072, "Admin to broker (hotfire only): lists the quotas.";
     EXPLAIN_ACCESS = 330_080, "Admin to broker (hotfire only): explains an account's permissions.";
     CHECK_PERMISSIONS = 330_081, "Admin to broker or name server (hotfire only): checks requests without executing them.";
+    CHANGE_ACCOUNTS = 330_082, "Admin to broker (hotfire only): executes many account requests together.";
     GET_TIER_STATUS = 330_090, "Admin to broker (hotfire only): reports the backup and the packs.";
     GET_BACKUP_END = 330_091, "Admin to broker (hotfire only): reads the backup's end from the bucket.";
     START_TIER_HISTORY = 330_092, "Admin to broker (hotfire only): continues under a new store id.";

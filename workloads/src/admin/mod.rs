@@ -5,6 +5,7 @@
 //! The first unexpected response ends the procedure and is recorded. Invariant A1 determines
 //! whether a fault excuses that response.
 
+mod account_batches;
 mod accounts;
 mod clients;
 mod closing;
@@ -212,7 +213,10 @@ impl Operator {
             Procedure::Transactions => Box::pin(pending::commit_half_message(session)),
             Procedure::DeadLetters => Box::pin(pending::create_dead_letters(session)),
             Procedure::Settings => Box::pin(settings::change_settings(session, &self.regions)),
-            Procedure::Accounts => Box::pin(accounts::manage_accounts(session)),
+            Procedure::Accounts => Box::pin(async move {
+                accounts::manage_accounts(session).await?;
+                cx.run(account_batches::apply_accounts(cx)).await
+            }),
             Procedure::Monitoring => Box::pin(monitoring::monitor(session)),
             Procedure::Invalid => Box::pin(invalid::send_invalid_requests(session)),
             Procedure::PopSequence => cx.run(pop::walk::walk(cx)),

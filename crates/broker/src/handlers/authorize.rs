@@ -27,7 +27,7 @@ use crate::handlers::context::Context;
 use crate::handlers::shortened_retention::shortened_topics;
 use crate::services::overrides::proposals::Requester;
 use crate::services::security::access::{Access, UNCONFIRMED};
-use crate::services::security::accounts::Edit;
+use crate::services::security::accounts::{Edit, is_user_request};
 
 /// Maximum time that an ACL check waits for the message named by a request to become visible.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -230,16 +230,7 @@ impl Grant<'_> {
         let caller = self.acl.resume(&self.login, Some(code));
         let checked = caller.and_then(|caller| check_names(cx, &caller, planned));
         checked.map_err(|denied| deny(cx, connection, planned, &denied))?;
-        let edits_account = matches!(
-            code,
-            RequestCode::AUTH_CREATE_USER
-                | RequestCode::AUTH_UPDATE_USER
-                | RequestCode::AUTH_DELETE_USER
-                | RequestCode::AUTH_CREATE_ACL
-                | RequestCode::AUTH_UPDATE_ACL
-                | RequestCode::AUTH_DELETE_ACL
-        );
-        if edits_account
+        if is_user_request(code)
             && Edit::parse(planned).is_ok_and(|edit| edit.affects_administrator(&self.acl))
         {
             self.check_administrator(cx, connection, planned)?;

@@ -1,5 +1,6 @@
 //! Decodes and authorizes requests, calls the services, and encodes the responses.
 
+mod account_batch;
 pub(crate) mod accounts;
 pub(crate) mod acks;
 pub(crate) mod assignment;

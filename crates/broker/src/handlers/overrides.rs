@@ -69,7 +69,7 @@ pub(crate) async fn change_settings(
     let values = shared.into_iter().map(setting).collect();
     let sets_retention = changes.iter().any(|(name, _)| *name == protocol::retention::SETTING);
     let target = sets_retention.then_some(Target::Default(reserved_ms));
-    let committing = Box::pin(commit(cx, leader, request, values, receiver(cx, request)));
+    let committing = Box::pin(commit(cx, leader, request, vec![(values, receiver(cx, request))]));
     let committed =
         retention::with_holds(&leader.log, request, target.as_slice(), committing).await?;
     if forwarded_by(request).is_none() {
@@ -90,6 +90,18 @@ pub(crate) async fn change_accounts(
     if let Some(grant) = grant.filter(|_| edit.affects_administrator(&access.acl())) {
         grant.check_administrator(cx, connection, request)?;
     }
+    execute_edits(cx, connection, request, grant, vec![edit]).await
+}
+
+/// Executes the authorized `edits` of a request.
+pub(super) async fn execute_edits(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
+    mut edits: Vec<Edit>,
+) -> HandlerResult {
+    let access = cx.access()?;
     let route = route(cx, request)?;
     if let Route::Forward(upstream) = route {
         let (response, is_replicated) =
@@ -97,11 +109,14 @@ pub(crate) async fn change_accounts(
         // An account that only this follower's files contain can be changed only here.
         let is_local = match response.response_code() {
             ResponseCode::SUCCESS => !is_replicated,
-            code => code == ResponseCode::USER_NOT_EXIST,
+            code => code == ResponseCode::USER_NOT_EXIST && edits.len() == 1,
         };
         if !is_local {
             return Ok(response.into());
         }
+    }
+    if edits.is_empty() {
+        return Ok(success(request).into());
     }
     // An edit builds on the result of the previous edit, even if that outcome was unknown.
     let _editing = cx.shared.account_edits.lock().await;
@@ -113,25 +128,26 @@ pub(crate) async fn change_accounts(
         })?;
     }
     cx.reconciler.reconcile().await;
-    let repeated = repeated_change(cx, request, &edit).await?;
+    let repeated = take_repeated(cx, request, &mut edits).await?;
     if let Route::Commit(leader) = route {
+        let via = receiver(cx, request);
+        let prepared = accounts::prepare(access, &edits).await?;
+        let new = prepared.into_iter().map(|value| (vec![value], via.clone()));
         // A repetition is committed too, because only a new record replaces an edit of a follower's files.
-        let (values, via) = match repeated {
-            Some(Latest { value, via, .. }) => (vec![value], via),
-            None => (accounts::prepare(access, &edit).await?, receiver(cx, request)),
-        };
-        return commit(cx, leader, request, values, via).await?;
+        let repeated = repeated.into_iter().map(|latest| (vec![latest.value], latest.via));
+        return commit(cx, leader, request, new.chain(repeated).collect()).await?;
     }
-    if let Some(latest) = repeated {
-        return Ok(success_at(request, latest.stamp.offset).into());
+    if edits.is_empty() {
+        let offset = repeated.iter().map(|latest| latest.stamp.offset).max();
+        return Ok(success_at(request, offset.unwrap_or(0)).into());
     }
     if let Some(requester) = grant.and_then(Grant::requester)
         && matches!(route, Route::Local)
     {
-        let values = accounts::prepare(access, &edit).await?;
+        let values = accounts::prepare(access, &edits).await?;
         cx.reconciler.submit_later(access, &values, &requester).await;
     }
-    accounts::edit_locally(access, &edit).await?;
+    accounts::edit_locally(access, &edits).await?;
     cx.reconciler.reconcile().await;
     Ok(success(request).into())
 }
@@ -215,38 +231,42 @@ fn success_at(request: &RemotingCommand, offset: u64) -> RemotingCommand {
     response
 }
 
-/// Returns the change that `edit` repeats, if another replica received the
-/// original request. Admin tools send a creation or deletion to every replica, and it must succeed
-/// at each.
-async fn repeated_change(
+/// Removes the edits that repeat a change which another replica has received, and returns those
+/// changes. Admin tools send a creation or deletion to every replica, and it must succeed at each.
+async fn take_repeated(
     cx: &Context,
     request: &RemotingCommand,
-    edit: &Edit,
-) -> Result<Option<Latest>, Refusal> {
-    let Some(result) = edit.unrepeatable_result() else { return Ok(None) };
-    let latest = cx.state().overrides.0.get(&result.key()).filter(|it| it.via != VIA_FILE).cloned();
-    let Some(latest) = latest.filter(|it| it.value == result && it.via != receiver(cx, request))
-    else {
-        return Ok(None);
-    };
-    Ok(accounts::is_written(cx.access()?, &result).await?.then_some(latest))
+    edits: &mut Vec<Edit>,
+) -> Result<Vec<Latest>, Refusal> {
+    let receiver = receiver(cx, request);
+    let mut repeated = Vec::new();
+    for result in accounts::unrepeatable_results(edits) {
+        let latest = cx.state().overrides.0.get(&result.key()).cloned();
+        let is_repeated = |latest: &Latest| {
+            latest.via != VIA_FILE && latest.via != receiver && latest.value == result
+        };
+        repeated.extend(latest.filter(is_repeated));
+    }
+    if !repeated.is_empty() {
+        let written = cx.access()?.files().await?.joined();
+        repeated.retain(|latest| accounts::is_written(&written, &latest.value));
+        accounts::remove_edits_of(edits, repeated.iter().map(|latest| &latest.value));
+    }
+    Ok(repeated)
 }
 
-/// Appends `values` to the log, and writes them to this broker's files. The outer error means that
-/// the change may not be committed. The inner result is the response to a committed change.
+/// Appends `records` to the log, and writes them to this broker's files. Each record has values that
+/// change together, and the replica that received the request. The outer error means that the change
+/// may not be committed. The inner result is the response to a committed change.
 async fn commit(
     cx: &Context,
     leader: &Leader,
     request: &RemotingCommand,
-    values: Vec<Override>,
-    via: String,
+    records: Vec<(Vec<Override>, String)>,
 ) -> Result<HandlerResult, Refusal> {
-    let keys: Vec<String> = values.iter().map(Override::key).collect();
-    // Settings change together, but many accounts may not fit into one record.
-    let together = values.chunk_by(|value, _| matches!(value, Override::Setting { .. }));
-    let changes = together
-        .map(|values| Change::Override { values: values.into(), via: via.clone() })
-        .collect();
+    let keys = Vec::from_iter(records.iter().flat_map(|(values, _)| values).map(Override::key));
+    let changes =
+        records.into_iter().map(|(values, via)| Change::Override { values, via }).collect();
     let committed = leader.log.submit(changes).await?;
     let failures = cx.reconciler.reconcile().await.failures;
     if let Some(cause) = keys.iter().find_map(|key| failures.get(key)) {

@@ -17,10 +17,10 @@ use crate::handlers::context::Context;
 use crate::handlers::overrides::{change_accounts, change_settings};
 use crate::handlers::reset_offset::Notice;
 use crate::handlers::{
-    accounts, acks, assignment, chaos, clean, config, connections, delayed, groups, ha_admin,
-    heartbeat, loading, locks, offsets, permission_check, pop, pop_progress, progress, pull, query,
-    queue_offsets, quotas, relay, reset_offset, runtime_info, scaling, send, tier, topics,
-    transactions, write_names,
+    account_batch, accounts, acks, assignment, chaos, clean, config, connections, delayed, groups,
+    ha_admin, heartbeat, loading, locks, offsets, permission_check, pop, pop_progress, progress,
+    pull, query, queue_offsets, quotas, relay, reset_offset, runtime_info, scaling, send, tier,
+    topics, transactions, write_names,
 };
 use crate::services::cluster::forward;
 
@@ -273,6 +273,9 @@ request_table! {
     AUTH_CREATE_USER | AUTH_UPDATE_USER | AUTH_DELETE_USER
     | AUTH_CREATE_ACL | AUTH_UPDATE_ACL | AUTH_DELETE_ACL => AnyOrLeader, Audited, Other,
         change_accounts(cx, connection, request, grant).await;
+    // The handler audits each of the contained requests.
+    CHANGE_ACCOUNTS => AnyOrLeader, Unaudited, Other,
+        account_batch::serve(cx, connection, request, grant).await;
     AUTH_GET_USER | AUTH_LIST_USER | AUTH_GET_ACL | AUTH_LIST_ACL => Any, Unaudited, Other,
         accounts::serve_users(cx, request, grant).await;
     EXPLAIN_ACCESS => Any, Unaudited, Other, accounts::explain(cx, request);

@@ -217,6 +217,10 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
         ),
         with(Code::AUTH_CREATE_USER, json!({ "username": "new-user" }))
             .with_body(r#"{"password":"12345678"}"#),
+        post(Code::CHANGE_ACCOUNTS, json!({})).with_body(protocol::permission_check::encode(&[
+            request(Code::AUTH_CREATE_USER, &json!({ "username": "batched-user" }))
+                .with_body(r#"{"password":"12345678"}"#),
+        ])),
         with(Code::EXPLAIN_ACCESS, json!({ "resource": "Topic:T" })),
         post(Code::AUTH_UPDATE_USER, json!({ "userType": "Super" })),
         post(Code::AUTH_CREATE_ACL, policies.clone()),

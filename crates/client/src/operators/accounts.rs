@@ -279,9 +279,7 @@ impl Admin {
         name: &str,
         change: &AccountChange,
     ) -> Result<(), ClientError> {
-        let is_strict = Some(change.grant.iter().any(AccessRule::is_policy));
-        let change = AccountChange { admin: Some(change.admin.unwrap_or(false)), ..change.clone() };
-        self.put_user(address, RequestCode::AUTH_CREATE_USER, name, &change, is_strict).await
+        self.get(address, creation_request(name, change)).await.map(drop)
     }
 
     /// Changes an existing account on one broker.
@@ -296,22 +294,7 @@ impl Admin {
         name: &str,
         change: &AccountChange,
     ) -> Result<(), ClientError> {
-        // A request with an empty resource would remove all of the account's rules.
-        for resource in change.revoke.iter().filter(|resource| !resource.is_empty()) {
-            let header = AclRequestHeader {
-                subject: Some(subject(name)),
-                policy_type: Some(ALL_POLICIES.to_owned()),
-                resource: Some(resource.clone()),
-                ..AclRequestHeader::default()
-            };
-            self.execute(address, RequestCode::AUTH_DELETE_ACL, &header).await?;
-        }
-        self.grant(address, name, &change.grant).await?;
-        // This request is last, because it can invalidate the client's own credentials.
-        if change.secret.is_some() || change.admin.is_some() || change.disabled.is_some() {
-            self.put_user(address, RequestCode::AUTH_UPDATE_USER, name, change, None).await?;
-        }
-        Ok(())
+        self.send_all(address, update_requests(name, change)).await
     }
 
     /// Deletes an account and its permissions from one broker.
@@ -319,7 +302,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the account does not exist. See also [`Admin::accounts_at`].
     pub async fn delete_account_at(&self, address: &str, name: &str) -> Result<(), ClientError> {
-        self.execute(address, RequestCode::AUTH_DELETE_USER, &user_header(name)).await
+        self.get(address, deletion_request(name)).await.map(drop)
     }
 
     pub(crate) async fn put_user(
@@ -330,12 +313,7 @@ impl Admin {
         change: &AccountChange,
         is_strict: Option<bool>,
     ) -> Result<(), ClientError> {
-        let user = to_user(name, change);
-        let mut command = RemotingCommand::request(code, &user_header(name));
-        if let Some(is_strict) = is_strict {
-            command.ext_fields.insert(STRICT_FIELD, is_strict.to_string());
-        }
-        self.get(address, command.with_body(user.encode())).await.map(drop)
+        self.get(address, user_request(code, name, change, is_strict)).await.map(drop)
     }
 
     pub(crate) async fn grant(
@@ -344,21 +322,78 @@ impl Admin {
         name: &str,
         rules: &[AccessRule],
     ) -> Result<(), ClientError> {
-        // RocketMQ cannot combine two custom policies in one request. The rules for one resource
-        // must still share a request, because a later request would replace them.
-        let with_policy: BTreeSet<&str> =
-            rules.iter().filter(|it| it.is_policy()).map(|it| it.resource.as_str()).collect();
-        let (first, second): (Vec<_>, Vec<_>) =
-            rules.iter().partition(|it| with_policy.contains(it.resource.as_str()));
-        for rules in [first, second].into_iter().filter(|it| !it.is_empty()) {
-            let body = to_acl(name, rules);
-            let header =
-                AclRequestHeader { subject: Some(subject(name)), ..AclRequestHeader::default() };
-            let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
-            self.get(address, command.with_body(body.encode())).await?;
+        self.send_all(address, grant_requests(name, rules)).await
+    }
+
+    async fn send_all(
+        &self,
+        address: &str,
+        requests: Vec<RemotingCommand>,
+    ) -> Result<(), ClientError> {
+        for request in requests {
+            self.get(address, request).await?;
         }
         Ok(())
     }
+}
+
+fn user_request(
+    code: RequestCode,
+    name: &str,
+    change: &AccountChange,
+    is_strict: Option<bool>,
+) -> RemotingCommand {
+    let mut command = RemotingCommand::request(code, &user_header(name));
+    if let Some(is_strict) = is_strict {
+        command.ext_fields.insert(STRICT_FIELD, is_strict.to_string());
+    }
+    command.with_body(to_user(name, change).encode())
+}
+
+/// Returns the request that creates an account without its rules.
+pub(crate) fn creation_request(name: &str, change: &AccountChange) -> RemotingCommand {
+    let is_strict = Some(change.grant.iter().any(AccessRule::is_policy));
+    let change = AccountChange { admin: Some(change.admin.unwrap_or(false)), ..change.clone() };
+    user_request(RequestCode::AUTH_CREATE_USER, name, &change, is_strict)
+}
+
+pub(crate) fn deletion_request(name: &str) -> RemotingCommand {
+    RemotingCommand::request(RequestCode::AUTH_DELETE_USER, &user_header(name))
+}
+
+pub(crate) fn update_requests(name: &str, change: &AccountChange) -> Vec<RemotingCommand> {
+    let mut requests = Vec::new();
+    // A request with an empty resource would remove all of the account's rules.
+    for resource in change.revoke.iter().filter(|resource| !resource.is_empty()) {
+        let header = AclRequestHeader {
+            subject: Some(subject(name)),
+            policy_type: Some(ALL_POLICIES.to_owned()),
+            resource: Some(resource.clone()),
+            ..AclRequestHeader::default()
+        };
+        requests.push(RemotingCommand::request(RequestCode::AUTH_DELETE_ACL, &header));
+    }
+    requests.extend(grant_requests(name, &change.grant));
+    // This request is last, because it can invalidate the client's own credentials.
+    if change.secret.is_some() || change.admin.is_some() || change.disabled.is_some() {
+        requests.push(user_request(RequestCode::AUTH_UPDATE_USER, name, change, None));
+    }
+    requests
+}
+
+pub(crate) fn grant_requests(name: &str, rules: &[AccessRule]) -> Vec<RemotingCommand> {
+    // RocketMQ cannot combine two custom policies in one request. The rules for one resource
+    // must still share a request, because a later request would replace them.
+    let with_policy: BTreeSet<&str> =
+        rules.iter().filter(|it| it.is_policy()).map(|it| it.resource.as_str()).collect();
+    let (first, second): (Vec<_>, Vec<_>) =
+        rules.iter().partition(|it| with_policy.contains(it.resource.as_str()));
+    let header = AclRequestHeader { subject: Some(subject(name)), ..AclRequestHeader::default() };
+    let request = |rules| {
+        let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
+        command.with_body(to_acl(name, rules).encode())
+    };
+    [first, second].into_iter().filter(|rules| !rules.is_empty()).map(request).collect()
 }
 
 pub(crate) fn to_user(name: &str, change: &AccountChange) -> UserInfo {

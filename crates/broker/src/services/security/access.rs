@@ -35,6 +35,8 @@ pub(crate) struct Access {
     enforcement: Enforcement,
     monitor_keys: Vec<String>,
     current: Mutex<LoadedAcl>,
+    /// The last contents that were read and valid, with their parsed form.
+    parsed: Mutex<Option<(AclSources, AclFiles)>>,
     /// Serializes edits and reloads.
     changing: tokio::sync::Mutex<()>,
     /// The accounts of the connections to which the broker sends messages unrequested.
@@ -141,6 +143,7 @@ impl Access {
             enforcement,
             monitor_keys,
             current,
+            parsed: Mutex::default(),
             changing,
             recipients,
             reloaded,
@@ -157,7 +160,17 @@ impl Access {
     /// Reads the ACL files from disk, and adds the replicated values that they lack.
     pub(crate) async fn files(&self) -> Result<AclFiles, EditError> {
         let texts = read(&self.disk, &self.path).await.map_err(refused)?;
-        Ok(self.with_enforced(AclFiles::parse(&texts)?))
+        Ok(self.with_enforced(self.parse_once(&texts)?))
+    }
+
+    /// Parses the files, unless their contents are unchanged. One edit reads them several times.
+    fn parse_once(&self, texts: &AclSources) -> Result<AclFiles, AclError> {
+        if let Some((_, files)) = self.parsed.lock().as_ref().filter(|(known, _)| known == texts) {
+            return Ok(files.clone());
+        }
+        let files = AclFiles::parse(texts)?;
+        *self.parsed.lock() = Some((texts.clone(), files.clone()));
+        Ok(files)
     }
 
     /// Returns the accounts and white lists in the last valid files, by [`Override::key`].
@@ -239,7 +252,7 @@ impl Access {
 
     /// Parses files that were just read. Only a broker gives a file a new, recent data version.
     fn parse(&self, texts: &AclSources) -> Result<AclFiles, AclError> {
-        let (files, current) = (AclFiles::parse(texts)?, &mut *self.current.lock());
+        let (files, current) = (self.parse_once(texts)?, &mut *self.current.lock());
         if current.texts.as_ref() != Some(texts) {
             let now_ms = self.clock.now_ms() as i64;
             current.has_shared_write = files.iter().map(|(_, it)| it.version()).any(|version| {
@@ -331,7 +344,7 @@ impl Access {
 
     /// Returns the path of an existing file. The broker never creates one, because a new file would
     /// lack the restrictive permissions of the others.
-    fn select<'f>(&self, files: &'f AclFiles, target: Target<'_>) -> Option<&'f str> {
+    pub(crate) fn select<'f>(&self, files: &'f AclFiles, target: Target<'_>) -> Option<&'f str> {
         let paths = || files.iter().map(|(path, _)| path);
         let main = paths().find(|path| *path == self.path).or(paths().next());
         match target {

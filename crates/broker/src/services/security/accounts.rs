@@ -1,5 +1,7 @@
 //! Changes of accounts and white lists, as RocketMQ 4.9 and 5 request them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use acl::{AclFile, Authorizer, EditError, STRICT_FIELD, StoredAccount};
 use protocol::body::{AclInfo, UserInfo};
 use protocol::header::{
@@ -141,19 +143,69 @@ impl Edit {
         }
         Ok(())
     }
+}
 
-    /// Returns the result of an edit that fails when it is repeated, which is a creation or a
-    /// deletion. Returns `None` for any other edit.
-    pub(crate) fn unrepeatable_result(&self) -> Option<Override> {
-        let mut file = AclFile::default();
-        match self {
-            Self::Remove(name) => Some(account_in(&file, name)),
-            Self::PutUser { user, is_new: true, .. } => {
-                self.apply(&mut file).ok().map(|()| account_in(&file, &user.username))
-            }
-            _ => None,
+/// Returns true for the requests of RocketMQ 5 that change one user or its rules.
+pub(crate) fn is_user_request(code: RequestCode) -> bool {
+    matches!(
+        code,
+        RequestCode::AUTH_CREATE_USER
+            | RequestCode::AUTH_UPDATE_USER
+            | RequestCode::AUTH_DELETE_USER
+            | RequestCode::AUTH_CREATE_ACL
+            | RequestCode::AUTH_UPDATE_ACL
+            | RequestCode::AUTH_DELETE_ACL
+    )
+}
+
+/// Returns the result for each account whose edits fail when they are repeated, because they begin
+/// with its creation or deletion.
+pub(crate) fn unrepeatable_results(edits: &[Edit]) -> Vec<Override> {
+    let mut by_account: BTreeMap<&str, Vec<&Edit>> = BTreeMap::new();
+    for edit in edits {
+        if let Target::Account(name) = edit.target() {
+            by_account.entry(name).or_default().push(edit);
         }
     }
+    let result = |(name, edits): (&str, Vec<&Edit>)| {
+        let mut file = AclFile::default();
+        match edits[..] {
+            [Edit::Remove(_)] => {}
+            [Edit::PutUser { is_new: true, .. }, ..] => apply_all(&edits, &mut file).ok()?,
+            _ => return None,
+        }
+        Some(account_in(&file, name))
+    };
+    by_account.into_iter().filter_map(result).collect()
+}
+
+/// Removes the edits of these accounts.
+pub(crate) fn remove_edits_of<'a>(
+    edits: &mut Vec<Edit>,
+    values: impl Iterator<Item = &'a Override>,
+) {
+    let names = BTreeSet::from_iter(values.filter_map(|value| match value {
+        Override::Account { access_key, .. } => Some(access_key.as_str()),
+        _ => None,
+    }));
+    edits.retain(|edit| !matches!(edit.target(), Target::Account(name) if names.contains(name)));
+}
+
+fn apply_all(edits: &[&Edit], file: &mut AclFile) -> Result<(), EditError> {
+    edits.iter().try_for_each(|edit| edit.apply(file))
+}
+
+/// Groups the edits by the file that they change, and keeps their order.
+async fn by_file<'a>(access: &Access, edits: &'a [Edit]) -> Result<Vec<Vec<&'a Edit>>, Refusal> {
+    if edits.len() <= 1 {
+        return Ok(edits.iter().map(|edit| vec![edit]).collect());
+    }
+    let files = access.files().await?;
+    let mut groups: BTreeMap<Option<&str>, Vec<&Edit>> = BTreeMap::new();
+    for edit in edits {
+        groups.entry(access.select(&files, edit.target())).or_default().push(edit);
+    }
+    Ok(groups.into_values().collect())
 }
 
 /// Returns the name that a request has in its header, in its body, or in both.
@@ -190,29 +242,38 @@ fn account_in(file: &AclFile, access_key: &str) -> Override {
     Override::Account { access_key: access_key.to_owned(), account }
 }
 
-/// Applies an edit to this broker's files only.
-pub(crate) async fn edit_locally(access: &Access, edit: &Edit) -> Result<(), Refusal> {
-    access.change(edit.target(), |file| edit.apply(file)).await.map_err(Refusal::from)
-}
-
-/// Validates an edit against this broker's files, and returns its result for replication.
-pub(crate) async fn prepare(access: &Access, edit: &Edit) -> Result<Vec<Override>, Refusal> {
-    let file = access.preview(edit.target(), |file| edit.apply(file)).await?;
-    if let Edit::AddAll(accounts) = edit {
-        let added = accounts.iter().map(|account| Override::Account {
-            access_key: account.access_key().to_owned(),
-            account: Some(Box::new(account.clone())),
-        });
-        return Ok(added.collect());
+/// Applies edits to this broker's files only.
+pub(crate) async fn edit_locally(access: &Access, edits: &[Edit]) -> Result<(), Refusal> {
+    for edits in by_file(access, edits).await? {
+        access.change(edits[0].target(), |file| apply_all(&edits, file)).await?;
     }
-    Ok(vec![match edit.target() {
-        Target::Account(access_key) => account_in(&file, access_key),
-        Target::File(path) => access.white_list(path, &file),
-    }])
+    Ok(())
 }
 
-/// Returns true if `value` is an account that this broker's files agree with.
-pub(crate) async fn is_written(access: &Access, value: &Override) -> Result<bool, Refusal> {
-    let Override::Account { access_key, .. } = value else { return Ok(false) };
-    Ok(account_in(&access.files().await?.joined(), access_key) == *value)
+/// Validates edits against this broker's files, and returns their results for replication.
+pub(crate) async fn prepare(access: &Access, edits: &[Edit]) -> Result<Vec<Override>, Refusal> {
+    let mut values = Vec::new();
+    for edits in by_file(access, edits).await? {
+        let file = access.preview(edits[0].target(), |file| apply_all(&edits, file)).await?;
+        let mut names = BTreeSet::new();
+        for edit in edits {
+            match (edit, edit.target()) {
+                (Edit::AddAll(accounts), _) => {
+                    values.extend(accounts.iter().map(|account| Override::Account {
+                        access_key: account.access_key().to_owned(),
+                        account: Some(Box::new(account.clone())),
+                    }));
+                }
+                (_, Target::Account(name)) => _ = names.insert(name),
+                (_, Target::File(path)) => values.push(access.white_list(path, &file)),
+            }
+        }
+        values.extend(names.into_iter().map(|name| account_in(&file, name)));
+    }
+    Ok(values)
+}
+
+/// Returns true if `value` is an account that `file` agrees with.
+pub(crate) fn is_written(file: &AclFile, value: &Override) -> bool {
+    matches!(value, Override::Account { access_key, .. } if account_in(file, access_key) == *value)
 }

@@ -94,13 +94,32 @@ impl Audit {
         request: &RemotingCommand,
         result: ResponseCode,
     ) {
+        let changes = std::slice::from_ref(request);
+        self.record_changes(now, (account, peer), request.request_code(), changes, result);
+    }
+
+    /// Counts and logs the `changes` in one request with `code`. The line limits count that request
+    /// once, so that a batch is logged completely.
+    pub(crate) fn record_changes(
+        &self,
+        now: Monotonic,
+        (account, peer): (Option<&str>, SocketAddr),
+        code: RequestCode,
+        changes: &[RemotingCommand],
+        result: ResponseCode,
+    ) {
         let is_success = result == ResponseCode::SUCCESS;
         let events = if is_success { &self.changes } else { &self.failed_changes };
-        let (account, code) = (printable(account.unwrap_or(ANONYMOUS)), request.request_code());
+        let account = printable(account.unwrap_or(ANONYMOUS));
         let admitted = events.lock().record(now, (&account, code), CHANGE_LINES_MAX);
-        let Some(suppressed) = admitted else { return };
-        let change = printable(&summarize(request));
-        tracing::info!(account, %peer, request = %code, change, %result, suppressed, "admin change");
+        events.lock().count += changes.len().saturating_sub(1) as u64;
+        let Some(mut suppressed) = admitted else { return };
+        for change in changes {
+            let request = change.request_code();
+            let change = printable(&summarize(change));
+            tracing::info!(account, %peer, %request, change, %result, suppressed, "admin change");
+            suppressed = 0;
+        }
     }
 
     /// Returns the number of denied requests by reason.

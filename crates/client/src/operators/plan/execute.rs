@@ -8,11 +8,12 @@ use protocol::RemotingCommand;
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use runtime::Boxed;
 
+use super::account_batches::Size;
 use super::error::PlanError;
 use super::permissions::request_for;
 use super::report::{Note, Report, StepResult};
 use super::step::{Change, Plan, Step};
-use super::{account_steps, fields};
+use super::{account_batches, account_steps, fields};
 use crate::error::ClientError;
 use crate::operators::admin::{Admin, Master};
 
@@ -37,6 +38,8 @@ enum Phase<'a> {
     TopicDeletions,
     /// A group outlives its topics, so that a repeated plan still finds them.
     GroupDeletions,
+    /// Accounts that change in one request for each replica, with the number of the batch.
+    AccountBatch(usize),
     Account(&'a str),
     /// This change can invalidate the caller's credentials.
     OwnAccount(&'a str),
@@ -169,10 +172,11 @@ impl<'a> Authorized<'a> {
             let phase = Phase::of(step, self.admin.0.0.access_key.as_deref());
             phases.entry(phase).or_default().push(index);
         }
+        self.batch_accounts(&mut phases).await;
         for (phase, indexes) in phases {
             let size = match phase {
                 Phase::Groups(_) | Phase::Topics(_) => BATCH_MAX,
-                Phase::Account(_) | Phase::OwnAccount(_) => indexes.len(),
+                Phase::AccountBatch(_) | Phase::Account(_) | Phase::OwnAccount(_) => indexes.len(),
                 _ if self.unchecked.is_empty() && !plan.is_copy => CONCURRENT_MAX,
                 _ => 1,
             };
@@ -188,6 +192,7 @@ impl<'a> Authorized<'a> {
                     Phase::Account(name) | Phase::OwnAccount(name) => {
                         self.change_account(name, &live).await;
                     }
+                    Phase::AccountBatch(_) => self.change_accounts(&live).await,
                     Phase::Resets => self.reset_each(&live).await,
                     _ => self.send_each(&live).await,
                 }
@@ -329,6 +334,60 @@ impl<'a> Authorized<'a> {
                 all => admin.put_topics_at(&target.address, all).await,
             };
             self.record(target, &live, result);
+        }
+    }
+
+    /// Combines the phases of accounts, if all of their replicas support batches. A replica that
+    /// receives single requests would reject the creation of an account that a batch has replicated.
+    async fn batch_accounts(&self, phases: &mut BTreeMap<Phase<'a>, Vec<usize>>) {
+        let mut accounts = Vec::new();
+        for (phase, indexes) in phases.iter() {
+            let steps = indexes.iter().map(|index| self.step(*index));
+            // A follower changes an account that its leader lacks only in a request of its own.
+            if let Phase::Account(name) = phase
+                && !self.plan.partial_accounts.contains(*name)
+            {
+                accounts.push((*phase, Size::of(steps)));
+            }
+        }
+        if accounts.len() < 2 {
+            return;
+        }
+        let indexes = accounts.iter().flat_map(|(phase, _)| &phases[phase]);
+        let targets = BTreeSet::from_iter(indexes.map(|index| &self.step(*index).target));
+        for target in targets {
+            if self.unchecked.contains(target)
+                || !self.stopped.contains_key(target)
+                    && account_batches::send(&self.admin, &target.address, &[]).await.is_err()
+            {
+                return;
+            }
+        }
+        let mut number = 0;
+        let mut filled = Size::default();
+        for (phase, size) in accounts {
+            let Some(alone) = size.checked_add(Size::default()) else { continue };
+            filled = filled.checked_add(size).unwrap_or_else(|| {
+                number += 1;
+                alone
+            });
+            let indexes = phases.remove(&phase).unwrap_or_default();
+            phases.entry(Phase::AccountBatch(number)).or_default().extend(indexes);
+        }
+    }
+
+    async fn change_accounts(&mut self, batch: &[usize]) {
+        let mut by_target: BTreeMap<&Master, Vec<usize>> = BTreeMap::new();
+        for &index in batch {
+            by_target.entry(&self.step(index).target).or_default().push(index);
+        }
+        // The plan lists a master before its slaves, which then need not change their own files.
+        let mut by_target = Vec::from_iter(by_target);
+        by_target.sort_by_key(|(_, indexes)| indexes[0]);
+        for (target, indexes) in by_target {
+            let steps = Vec::from_iter(indexes.iter().map(|index| self.step(*index)));
+            let result = account_batches::send(&self.admin, &target.address, &steps).await;
+            self.record(target, &indexes, result);
         }
     }
 

@@ -8,6 +8,7 @@
 //! Each step stores a final value, so planning again after an interruption yields the remaining steps.
 //! The brokers are not locked meanwhile, so a step can overwrite a concurrent change.
 
+mod account_batches;
 mod account_steps;
 mod counts;
 mod current;

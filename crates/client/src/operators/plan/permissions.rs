@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::BytesMut;
 use futures_util::future::join_all;
 use protocol::body::{Quota, SetMessageRequestModeRequestBody};
 use protocol::permission_check::{DENIAL, REQUESTS_MAX};
@@ -61,10 +60,7 @@ impl Admin {
         requests: &[RemotingCommand],
     ) -> Result<bool, ClientError> {
         for batch in requests.chunks(REQUESTS_MAX) {
-            let mut body = BytesMut::new();
-            for request in batch {
-                request.encode(&mut body);
-            }
+            let body = protocol::permission_check::encode(batch);
             let check = RemotingCommand::request_without_header(RequestCode::CHECK_PERMISSIONS);
             let response = match self.0.0.transport.request(address, check.with_body(body)).await {
                 Ok(response) => response,

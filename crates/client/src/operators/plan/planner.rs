@@ -308,6 +308,7 @@ impl<'a> Planner<'a> {
         if self.current.account(name).is_empty() {
             self.plan.new_accounts.insert(name.to_owned());
         }
+        self.note_if_partial(replica, name);
         let after = rules::edited(name, before, &edit);
         let mut losses = before.map(|before| rules::losses(before, &after)).unwrap_or_default();
         // An explicit command requests the new key, whereas a file can contain an outdated key.
@@ -327,7 +328,18 @@ impl<'a> Planner<'a> {
                 let edit = AccountChange::default();
                 let change = Change::Account { before: Some(account.clone()), after: None, edit };
                 self.add(&replica.replica, name, change, vec![Loss::Access]);
+                self.note_if_partial(replica, name);
             }
+        }
+    }
+
+    fn note_if_partial(&mut self, replica: &ReplicaAccounts, name: &str) {
+        let differs = |other: &ReplicaAccounts| {
+            other.replica.name == replica.replica.name
+                && other.accounts.contains_key(name) != replica.accounts.contains_key(name)
+        };
+        if self.current.replicas.iter().any(differs) {
+            self.plan.partial_accounts.insert(name.to_owned());
         }
     }
 

@@ -34,6 +34,8 @@ pub struct Plan {
     pub(super) spreading: BTreeSet<String>,
     /// The accounts that no replica has yet.
     pub(super) new_accounts: BTreeSet<String>,
+    /// The accounts that only some replicas of a broker have.
+    pub(super) partial_accounts: BTreeSet<String>,
 }
 
 impl Plan {
