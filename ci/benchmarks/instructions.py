@@ -72,6 +72,16 @@ def pipelined(profiler: Profiler, count: int) -> None:
             messages.append(require_success(figures, total)["messages"])
 
 
+def tailed(profiler: Profiler, count: int) -> None:
+    """Sends so slowly that each message ends one waiting pull."""
+    rate = 100
+    load = ["latency", "--topic", "tailed", "--rate", rate, "--size", 1024]
+    require_success(bench(profiler.server, *load, "--duration", "2s"))
+    with profiler.profile("tailed message") as messages:
+        figures = bench(profiler.server, *load, "--duration", f"{max(count // rate, 2)}s")
+        messages.append(require_success(figures)["messages"])
+
+
 def live(profiler: Profiler, scratch: Path, count: int) -> None:
     """Sends each message after the previous one was delivered, so that messages share no work."""
     endpoint = f"127.0.0.1:{profiler.server.grpc}"
@@ -100,10 +110,11 @@ def measure(run: Run, profiles: Path) -> None:
         output = profiles.resolve() / f"callgrind.{kind}"
         callgrind = ["valgrind", "--tool=callgrind", "--compress-strings=no", f"--callgrind-out-file={output}"]
         with run.server("profiled", kind, flags=["--console", "off"], wrapper=callgrind) as server:
-            for topic in ("remoting", "grpc", "live"):
+            for topic in ("remoting", "grpc", "tailed", "live"):
                 server.admin("topic", "create", topic, "--queues", 8)
             profiler = Profiler(server, output)
             pipelined(profiler, run.size["profiled"])
+            tailed(profiler, run.size["profiled"] // 10)
             live(profiler, run.scratch, run.size["profiled"] // 50)
             results[kind] = profiler.counts
     run.compare("per message", results)

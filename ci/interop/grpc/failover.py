@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
-from scenarios import Context
+from scenarios import Context, expect
 from sdk import SdkError, wait_for
 
 # The number of messages that each producer must send, and each consumer must receive, before and after the kill.
@@ -66,3 +66,45 @@ class Failover:
         finally:
             stop_sending.set()
             stop_receiving.set()
+
+    def run_ordered(self, c: Context) -> None:
+        """Checks the order of each key for a consumer that processes the keys of a queue in parallel."""
+        keys = [f"key-{number}" for number in range(8)]
+        sent: list[tuple[str, int]] = []
+        stop_sending = threading.Event()
+
+        def send() -> None:
+            while not stop_sending.wait(0.01):
+                number, position = divmod(len(sent), len(keys))
+                # A failed send is repeated, so that no number is missing.
+                with suppress(SdkError):
+                    producer.send(str(number), messageGroup=keys[position])
+                    sent.append((keys[position], number))
+
+        def deliveries() -> list[tuple[str, int]]:
+            return [(message["messageGroup"], int(message["body"])) for message in list(consumer.callbacks)]
+
+        try:
+            c.create("--ordered", message_type="fifo")
+            producer = c.start("producer")
+            sender = threading.Thread(target=send, daemon=True)
+            sender.start()
+            # The first batches contain several messages of each key.
+            wait_for("a backlog", lambda: len(sent) >= 4 * MESSAGES)
+            consumer = c.start("push", accelerated=True)
+            wait_for("traffic before the kill", lambda: len(deliveries()) >= MESSAGES)
+            self._kill.wait()
+            before = len(sent)
+            wait_for("sends after the kill", lambda: len(sent) >= before + 4 * MESSAGES)
+            stop_sending.set()
+            sender.join()
+            wait_for("every acknowledged message", lambda: set(sent) <= set(deliveries()))
+            for key in keys:
+                # A redelivery repeats numbers, but never precedes the first delivery of a lower number.
+                firsts = list(dict.fromkeys(number for own, number in deliveries() if own == key))
+                expect(firsts, list(range(len(firsts))))
+        except BaseException:
+            self._kill.abort()
+            raise
+        finally:
+            stop_sending.set()

@@ -70,6 +70,7 @@ def plan(sdks: list[Sdk], pattern: str) -> dict[str, Callable[[], None]]:
     for sdk in sdks:
         follower = context(sdk, "failover-follower_endpoint", "GROUP")
         group.append(replace(follower, endpoints=follower.endpoints.split(";")[1]))
+    group += [context(sdk, "failover-parallel_fifo", "GROUP") for sdk in sdks if sdk.name == "java"]
     group = [c for c in group if re.search(pattern, c.name)]
 
     def leader_pid() -> int:
@@ -80,7 +81,7 @@ def plan(sdks: list[Sdk], pattern: str) -> dict[str, Callable[[], None]]:
 
     if group:
         failover = Failover(len(group), leader_pid)
-        runs += [(failover.run, c) for c in group]
+        runs += [(failover.run_ordered if c.name.endswith("fifo") else failover.run, c) for c in group]
     tests: dict[str, Callable[[], None]] = {c.name: partial(run, c) for run, c in runs}
     tests["python-quick_start"] = partial(quick_start, os.environ["SINGLE"].split()[1])
     return {name: test for name, test in tests.items() if re.search(pattern, name)}

@@ -27,7 +27,7 @@ public class Adapter {
     record Request(int id, String op, int target, int ref, String kind, String endpoints, Boolean tls, String key,
         String secret, String topic, String group, String tags, String sql, String body, String tag, String[] keys,
         Map<String, String> properties, String messageGroup, Long deliverAt, boolean transaction, String handle,
-        Integer priority, int count, int seconds) {}
+        Integer priority, int count, int seconds, boolean accelerated) {}
 
     record Received(int ref, String id, String topic, String body, String tag, Collection<String> keys,
         Map<String, String> properties, String messageGroup, Long deliverAt, int attempt, Integer priority) {}
@@ -76,6 +76,7 @@ public class Adapter {
                 .setSubscriptionExpressions(subscription).setAwaitDuration(Duration.ofSeconds(r.seconds)).build();
         }
         return SDK.newPushConsumerBuilder().setClientConfiguration(config).setConsumerGroup(r.group)
+            .setEnableFifoConsumeAccelerator(r.accelerated)
             .setSubscriptionExpressions(subscription).setMessageListener(message -> {
                 String body = report(r, message);
                 boolean fails = body.equals("poison") || body.equals("flaky") && message.getDeliveryAttempt() == 1;
