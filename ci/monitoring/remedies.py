@@ -139,7 +139,7 @@ def replace_lost_member(cluster: Cluster) -> None:
 
 @remedy
 def release_missing_segments(cluster: Cluster) -> None:
-    broker = cluster.start_single()
+    broker, _ = cluster.start_pair()
     fill_log(cluster.connect(broker), 20)
     broker.stop()
     broker.first_segment.unlink()
@@ -157,7 +157,7 @@ def give_up_backlog_of_full_disk(cluster: Cluster) -> None:
         for _ in range(100):
             client.send(bytes(1 << 20))
     follow(cluster, "disk-full", "group reset")
-    await_end(cluster, "disk-filling")
+    client.send()
 
 
 @remedy
@@ -174,17 +174,15 @@ def resume_decommission(cluster: Cluster) -> None:
 
 @remedy
 def repeat_incomplete_changes(cluster: Cluster) -> None:
-    second = start_two_brokers(cluster)
+    start_two_brokers(cluster)
     changes = {
         "topic-differs": ["topic", "update", TOPIC, "--retention", "365d"],
         "group-differs": ["group", "update", GROUP, "--max-retries", "5"],
         "quota-differs": ["quota", "set", "--topic", TOPIC, "--send-messages", "100"],
     }
-    second.stop()
+    # An interrupted command reaches only one broker.
     for change in changes.values():
-        cluster.try_run(*change)
-    second.start()
-    second.wait_for("/readyz")
+        cluster.run(*change, "--broker", "broker-a")
     for kind, change in changes.items():
         printed(cluster, kind, change[0])
         cluster.run(*change)
@@ -229,7 +227,10 @@ def restore_lost_store(cluster: Cluster) -> None:
 def continue_without_backup(cluster: Cluster) -> None:
     lose_store_with_backup(cluster)
     follow(cluster, "tier-conflict", "tier new-history")
-    follow(cluster, "data-set-aside", "tier delete-history")
+    deletion = printed(cluster, "data-set-aside", "tier delete-history")[-1]
+    # The fix requires this flag within 24 hours.
+    run_printed(cluster, f"{deletion} --force")
+    await_end(cluster, "data-set-aside")
 
 
 def postpone_retention(cluster: Cluster) -> list[str]:

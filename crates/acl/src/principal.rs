@@ -297,8 +297,13 @@ impl Principal<'_> {
     /// Returns true if the client may see the rejected requests of `account` to `topic`. Either name
     /// is empty if it is unknown.
     pub fn may_list_rejections(&self, account: &str, topic: &str) -> bool {
+        // A broker knows no account for the sends that it rejects together.
+        let is_producer = |subject: &Subject| {
+            subject.access(&Target::topic(topic), Action::Pub.into(), Some(self.peer)).allowed
+        };
         !account.is_empty() && account == self.name()
             || !topic.is_empty() && self.may_get(&Target::topic(topic))
+            || !topic.is_empty() && account.is_empty() && self.subject.is_some_and(is_producer)
             || self.may_get_cluster()
     }
 

@@ -116,7 +116,7 @@ routes! {
             => group_changes::update;
         "/group/delete" "name confirm" => group_changes::delete;
         "/group/reset" "group topic to" => reset::reset;
-        "/group/skip" "group topic queue offset" => skip::skip;
+        "/group/skip" "group topic queue offset skipped" => skip::skip;
         "/dead-letters/retry" "group id" => dead_letters::retry;
         "/dead-letters/retry-all" "group" => dead_letters::retry_all;
         "/dead-letters/resend" "group id" => dead_letters::resend;

@@ -320,8 +320,8 @@ impl Connection {
 
     fn poll_lookups(&mut self, context: &mut Context<'_>) -> bool {
         for (head, lookup) in take(&mut self.session.lookups) {
-            let local = self.client.stream.local_addr().ip();
-            self.lookups.push(Box::pin(routes::serve(self.shared.clone(), head, lookup, local)));
+            let ends = (self.client.stream.peer_addr(), self.client.stream.local_addr().ip());
+            self.lookups.push(Box::pin(routes::serve(self.shared.clone(), head, lookup, ends)));
         }
         for (head, request) in take(&mut self.session.admin_requests) {
             self.lookups.push(Box::pin(topic_admin::relay(self.shared.clone(), head, request)));

@@ -35,15 +35,16 @@ pub(crate) enum RouteError {
     Fetch(#[from] FetchError),
 }
 
-/// Returns the response to a lookup from a client that has connected to `local`.
+/// Returns the response to a lookup from `client`, which has connected to `local`.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     head: Head,
     lookup: Lookup,
-    local: IpAddr,
+    (client, local): (SocketAddr, IpAddr),
 ) -> RemotingCommand {
     // After a timeout, a client would close the connection, which also carries its pulls.
-    let result = shared.clock.timeout(FORWARD_TIMEOUT, look_up(&shared, head, lookup, local)).await;
+    let result =
+        shared.clock.timeout(FORWARD_TIMEOUT, look_up(&shared, head, lookup, client, local)).await;
     result.unwrap_or(Err(RouteError::NoNameServer)).unwrap_or_else(|error| {
         let remark = format!("the gateway failed to build the route: {error}");
         head.response(ResponseCode::SYSTEM_ERROR).with_remark(remark)
@@ -54,11 +55,13 @@ async fn look_up(
     shared: &Shared,
     head: Head,
     lookup: Lookup,
+    client: SocketAddr,
     local: IpAddr,
 ) -> Result<RemotingCommand, RouteError> {
     let mut request = RemotingCommand::request_without_header(head.code);
     if let Some(topic) = lookup.topic {
         request.ext_fields.insert("topic", topic);
+        request.ext_fields.insert(protocol::known_brokers::CLIENT_FIELD, client.to_string());
     }
     if let Some(cluster) = lookup.cluster {
         request.ext_fields.insert("cluster", cluster);

@@ -135,6 +135,7 @@ impl Call<'_> {
         let cause = match status.code() {
             Code::TOPIC_NOT_FOUND => Cause::MissingTopic,
             Code::FORBIDDEN | Code::UNAUTHORIZED if status.message.starts_with("[ACL]") => return,
+            Code::FORBIDDEN => Cause::Forbidden,
             Code::TOO_MANY_REQUESTS | Code::REQUEST_TIMEOUT => Cause::Unavailable,
             code if code.0 >= Code::INTERNAL_SERVER_ERROR.0 => Cause::Unavailable,
             _ => Cause::InvalidMessage,

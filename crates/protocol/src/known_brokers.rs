@@ -21,6 +21,9 @@ pub const REJECTIONS: &str = "HOTFIRE_REJECTIONS";
 /// The field of a gRPC endpoint's request for a route. The endpoint counts its clients' failures itself.
 pub const ENDPOINT_FIELD: &str = "hotfireEndpoint";
 
+/// The field of a gateway's request for a route, with the address of its client.
+pub const CLIENT_FIELD: &str = "hotfireClient";
+
 /// The field of `REGISTER_BROKER` with a master's [`KnownLog`]. A rejection has the later epoch's.
 pub const LOG_FIELD: &str = "hotfireLog";
 

@@ -14,6 +14,8 @@ pub enum Cause {
     MissingTopic,
     /// The server cannot accept the message, for example because of its size or its type.
     InvalidMessage,
+    /// A setting of the broker or of the topic forbids the send.
+    Forbidden,
     /// The send exceeds a quota.
     Quota,
     /// The broker is overloaded or cannot store messages.

@@ -56,7 +56,9 @@ pub(crate) fn describe(cause: Cause, source: &Source, failures: &Failures, count
             topic.clone(),
             format!("{count} requests{of_account} have failed, {last}"),
         ),
-        Cause::InvalidMessage | Cause::Quota => ("sends-rejected", topic.clone(), sends),
+        Cause::InvalidMessage | Cause::Forbidden | Cause::Quota => {
+            ("sends-rejected", topic.clone(), sends)
+        }
         Cause::Unavailable => ("sends-failing", topic.clone(), sends),
         Cause::Handshake => (
             "handshakes-failing",
@@ -87,6 +89,9 @@ fn fix(cause: Cause, topic: &str, grant: Option<&str>) -> String {
             None => "correct the client's topic",
         },
         Cause::InvalidMessage => "correct the producer's messages, or the limit that they exceed",
+        Cause::Forbidden => {
+            "correct the producer's topic, or change the setting that forbids the sends"
+        }
         Cause::Quota => "let the producers send less, or raise the quota",
         Cause::Unavailable => "check the broker's load, its disk and its log",
         Cause::Handshake => {

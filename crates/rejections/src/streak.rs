@@ -13,8 +13,8 @@ pub(crate) const COUNT_MIN: u64 = 10;
 const INTERVAL_MAX: Duration = Duration::from_mins(6);
 /// The shortest time for which a report outlasts the last rejection.
 const REPORT_TIME_MIN: Duration = Duration::from_mins(1);
-/// The number of mean intervals for which a report outlasts the last rejection.
-const REPORTED_INTERVALS: f64 = 3.0;
+/// The multiple of the longest pause for which a report outlasts the last rejection.
+const REPORTED_PAUSES: u32 = 2;
 /// The longest interval within a streak of a transient cause.
 const TRANSIENT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The duration from which a transient cause is reported. It exceeds a failover.
@@ -27,11 +27,13 @@ pub(crate) struct Streak {
     pub(crate) count: u64,
     pub(crate) first_at: Monotonic,
     pub(crate) last_at: Monotonic,
+    /// The longest time between two rejections, such as the pause before a client's restart.
+    longest_pause: Duration,
 }
 
 impl Streak {
     pub(crate) fn new(cause: Cause, now: Monotonic) -> Self {
-        Self { cause, count: 0, first_at: now, last_at: now }
+        Self { cause, count: 0, first_at: now, last_at: now, longest_pause: Duration::ZERO }
     }
 
     pub(crate) fn add(&mut self, count: u64, now: Monotonic) {
@@ -39,16 +41,18 @@ impl Streak {
             *self = Self::new(self.cause, now);
         }
         self.count = self.count.saturating_add(count);
+        self.longest_pause = self.longest_pause.max(now.since(self.last_at));
         self.last_at = now;
     }
 
     /// Returns true if the next rejection starts a new streak.
     pub(crate) fn has_ended(&self, now: Monotonic) -> bool {
-        now.since(self.last_at) >= self.quiet_time()
+        let is_transient = self.cause.is_transient();
+        now.since(self.last_at) >= if is_transient { TRANSIENT_INTERVAL_MAX } else { INTERVAL_MAX }
     }
 
     pub(crate) fn is_reported(&self, now: Monotonic) -> bool {
-        self.is_established() && !self.has_ended(now)
+        self.is_established() && now.since(self.last_at) < self.quiet_time()
     }
 
     fn is_established(&self) -> bool {
@@ -62,17 +66,16 @@ impl Streak {
         }
     }
 
-    /// Returns the time without a rejection that ends the streak. It follows the client's pace, so that
+    /// Returns the time without a rejection that ends the report. It follows the client's pace, so that
     /// a slow client stays reported, and the report of a repaired busy client ends soon.
     fn quiet_time(&self) -> Duration {
         if self.cause.is_transient() {
             return TRANSIENT_INTERVAL_MAX;
         }
-        if self.cause == Cause::Startup || !self.is_established() {
+        if self.cause == Cause::Startup {
             return INTERVAL_MAX;
         }
-        let mean_interval = self.duration().div_f64(self.count as f64);
-        mean_interval.mul_f64(REPORTED_INTERVALS).clamp(REPORT_TIME_MIN, INTERVAL_MAX)
+        (self.longest_pause * REPORTED_PAUSES).clamp(REPORT_TIME_MIN, INTERVAL_MAX)
     }
 
     fn duration(&self) -> Duration {
@@ -103,8 +106,18 @@ mod tests {
 
     #[test]
     fn a_slow_client_stays_reported_between_its_requests() {
-        assert_eq!(reported_seconds(Cause::InvalidMessage, 10, 100), 270);
+        assert_eq!(reported_seconds(Cause::InvalidMessage, 10, 100), 200);
         assert_eq!(reported_seconds(Cause::InvalidMessage, 100, 300), 360);
+    }
+
+    #[test]
+    fn a_client_that_fails_after_each_restart_stays_reported() {
+        let at = |seconds| Monotonic(Duration::from_secs(seconds));
+        let mut streak = Streak::new(Cause::Permission, at(0));
+        streak.add(50, at(0));
+        assert!(streak.is_reported(at(59)) && !streak.is_reported(at(60)));
+        streak.add(50, at(300));
+        assert!(streak.is_reported(at(600)));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 use std::{fmt, io};
 
 use cluster_auth::LogThrottle;
@@ -15,6 +16,8 @@ use crate::streak::Streak;
 
 /// The maximum number of keys for each cause. Further rejections share a key without names.
 const KEYS_MAX: usize = 256;
+/// The minimum time between two searches of a full table for keys to remove.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of reports for each cause.
 const REPORTS_MAX: usize = 8;
 /// The maximum number of characters of an account or a topic.
@@ -54,10 +57,17 @@ impl<'a> Rejection<'a> {
     }
 }
 
+/// The rejections with one cause.
+#[derive(Default)]
+struct Streaks {
+    sources: BTreeMap<Source, Failures>,
+    swept_at: Option<Monotonic>,
+}
+
 /// The recent rejections of one server.
 #[derive(Default)]
 pub struct Rejections {
-    by_cause: Mutex<BTreeMap<Cause, BTreeMap<Source, Failures>>>,
+    by_cause: Mutex<BTreeMap<Cause, Streaks>>,
     handshake_log: LogThrottle,
 }
 
@@ -78,9 +88,15 @@ impl Rejections {
             address: (cause == Cause::Handshake).then_some(peer),
         };
         let mut by_cause = self.by_cause.lock();
-        let sources = by_cause.entry(cause).or_default();
+        let Streaks { sources, swept_at } = by_cause.entry(cause).or_default();
         if sources.len() >= KEYS_MAX && !sources.contains_key(&source) {
-            sources.retain(|_, failures| !failures.streak.has_ended(now));
+            if swept_at.is_none_or(|at| now.since(at) >= SWEEP_INTERVAL) {
+                *swept_at = Some(now);
+                // Single requests with different names must not occupy the table for minutes.
+                sources.retain(|_, Failures { streak, .. }| {
+                    !streak.has_ended(now) && (streak.count > 1 || streak.is_reported(now))
+                });
+            }
             if sources.len() >= KEYS_MAX {
                 source = Source::default();
             }
@@ -132,7 +148,7 @@ impl Rejections {
     fn reported(&self, now: Monotonic) -> Vec<(Cause, Vec<(Source, Failures)>)> {
         let mut by_cause = self.by_cause.lock();
         let mut all = Vec::new();
-        for (cause, sources) in by_cause.iter_mut() {
+        for (cause, Streaks { sources, .. }) in by_cause.iter_mut() {
             sources.retain(|_, failures| !failures.streak.has_ended(now));
             let reported = sources.iter().filter(|(_, failures)| failures.streak.is_reported(now));
             let copies = reported.map(|(source, failures)| (source.clone(), failures.clone()));
@@ -165,7 +181,6 @@ fn printable(text: &str, len_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
-    use std::time::Duration;
 
     use super::*;
     use crate::streak::COUNT_MIN;
@@ -199,9 +214,12 @@ mod tests {
             let rejection = repeated(Cause::Authentication, &account, "");
             table.record(START, Rejection { count: 1, ..rejection });
         }
-        assert_eq!(table.by_cause.lock()[&Cause::Authentication].len(), KEYS_MAX + 1);
+        assert_eq!(table.by_cause.lock()[&Cause::Authentication].sources.len(), KEYS_MAX + 1);
         let names = Vec::from_iter(table.reports(START, |_, _| true).into_iter().map(|it| it.name));
         assert_eq!(names, ["", "shop"]);
+        let later = START + SWEEP_INTERVAL;
+        table.record(later, repeated(Cause::Authentication, "bank", ""));
+        assert!(table.reports(later, |_, _| true).iter().any(|report| report.name == "bank"));
     }
 
     #[test]

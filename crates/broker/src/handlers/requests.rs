@@ -465,13 +465,7 @@ fn count_rejection(
     result: &HandlerResult,
 ) {
     let origin = (cx.clock.monotonic(), connection.client_addr().ip());
-    let count = |response: &RemotingCommand| {
-        rejected::record_response(&cx.machine.rejections, origin, request, response);
-    };
-    match result {
-        Ok(reply) => count(&reply.command),
-        Err(refusal) => count(&refusal.reply_to(request)),
-    }
+    rejected::record_result(&cx.machine.rejections, origin, request, result);
 }
 
 /// Serves a request that a tool has also sent directly to this leader.

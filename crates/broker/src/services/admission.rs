@@ -20,7 +20,7 @@ pub(crate) const DELIVERABLE_LEN_MAX: usize = protocol::frame::FRAME_SIZE_MAX - 
 
 /// Checks that the topic name is valid and that producers may send to it.
 pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
-    topic::validate(name).map_err(Refusal::system)?;
+    topic::validate(name).map_err(Refusal::invalid)?;
     if topic::is_closed_to_producers(name) {
         let remark = format!("Sending message to topic[{name}] is forbidden.");
         return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
@@ -66,7 +66,7 @@ pub(crate) fn check_queue(topic: &TopicConfig, queue_id: i32) -> Result<Option<u
         "request queueId[{queue_id}] is illegal, topic {} has {} write queues and {} read queues",
         topic.topic_name, topic.write_queue_nums, topic.read_queue_nums
     );
-    Err(Refusal::system(remark))
+    Err(Refusal::invalid(remark))
 }
 
 /// Returns the number of queues that a producer may address. As in RocketMQ, read-only queues are

@@ -70,6 +70,17 @@ pub(crate) struct Finding {
     source: health::Finding,
 }
 
+impl Finding {
+    pub(crate) fn is_loss(&self) -> bool {
+        self.source.kind == Kind::UnconsumedDeleted
+    }
+
+    /// See [`health::Finding::has_fix_beside`].
+    pub(crate) fn has_fix_beside(&self, cause: &Self) -> bool {
+        self.source.has_fix_beside(&cause.source)
+    }
+}
+
 /// Returns the alerts about the availability, storage and consumers of all brokers, or only of the
 /// broker called `name`, most severe first. A team does not see the groups of other teams.
 pub(super) async fn cluster_alerts(

@@ -30,12 +30,10 @@ const INSTRUCTIONS: &[(&[&str], &str, &str)] = &[
     (&["quota set"], "可用", " 调高配额"),
     (&["replica add"], "手动部署的副本可用", " 加入副本组"),
     (&["replica promote"], "如果主节点无法恢复，请确认没有主节点在运行，再运行", ""),
-    (&["replica release-missing"], "如果决定放弃缺失的消息，请运行", ""),
     (&["replica remove"], "如果该副本已停用，请运行", ""),
     (&["replica status"], "可用", " 查看各副本的状态"),
     (&["store resend"], "请在七天内，在该副本的存储目录中运行", ""),
     (&["store restore"], "如需从存储桶恢复消息，请对空目录运行", ""),
-    (&["tier delete-history"], "如果没有 Broker 使用这份历史，可用", " 将其删除"),
     (&["tier new-history"], "如果要放弃存储桶中的历史，并以该 Broker 的日志为准，请运行", ""),
     (&["tier status"], "可用", " 查看存储桶的状态"),
     (&["topic create"], "如果需要该主题，请运行", ""),
@@ -44,12 +42,16 @@ const INSTRUCTIONS: &[(&[&str], &str, &str)] = &[
 
 /// Returns one sentence for each command in the English `fix` of a finding.
 pub(super) fn in_chinese(kind: Kind, fix: &str) -> String {
-    let code = fix.split('`').skip(1).step_by(2);
     let sentence = |command: &str| {
         let (before, after) = instruction(kind, command);
         format!("{before} `{command}`{after}。")
     };
-    code.filter(|code| code.starts_with("hotfire ")).map(sentence).collect()
+    commands(fix).map(sentence).collect()
+}
+
+/// Returns the commands in an English fix.
+pub(super) fn commands(fix: &str) -> impl Iterator<Item = &str> {
+    fix.split('`').skip(1).step_by(2).filter(|code| code.starts_with("hotfire "))
 }
 
 fn instruction(kind: Kind, command: &str) -> (&'static str, &'static str) {
@@ -64,8 +66,6 @@ fn instruction(kind: Kind, command: &str) -> (&'static str, &'static str) {
         Kind::AccountDiffers | Kind::TopicDiffers | Kind::GroupDiffers | Kind::QuotaDiffers => {
             ("请重新执行上一条", " 命令")
         }
-        Kind::RetentionPending if command.ends_with("--yes") => ("如需立即生效，请运行", ""),
-        Kind::RetentionPending => ("如需把保留期设为命令中的值，请运行", ""),
         _ => {
             let is_match = |words: &[&str]| words.iter().all(|word| command.contains(word));
             let row = INSTRUCTIONS.iter().find(|(words, ..)| is_match(words));

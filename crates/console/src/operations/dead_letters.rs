@@ -184,12 +184,14 @@ pub(crate) async fn retry_all(cx: &Context) -> Result<Outcome> {
     let mut count = 0;
     let mut is_complete = false;
     while !is_complete && cx.cluster.clock.monotonic() < deadline {
-        let retried = retry_oldest(cx, group, until_ms).await;
+        // A broker that cannot delete dead letters then redelivers only one of them.
+        let count_max = if count == 0 { 1 } else { SHOWN_MAX };
+        let retried = retry_oldest(cx, group, until_ms, count_max).await;
         cx.cluster.invalidate_groups();
         let retried = retried.map_err(|error| {
             error.context(t!(
-                "failed to retry all dead letters (retried and deleted before the failure: {count})",
-                "未能重试全部死信（此前已重试并删除 {count} 条）"
+                "failed to retry all dead letters (retried and deleted before the failure: at least {count})",
+                "未能重试全部死信（此前至少已重试并删除 {count} 条）"
             ))
         })?;
         count += retried;
@@ -210,11 +212,20 @@ pub(crate) async fn retry_all(cx: &Context) -> Result<Outcome> {
 }
 
 /// Retries and deletes one batch of the dead letters that were stored until `until_ms`. Returns its size.
-async fn retry_oldest(cx: &Context, group: &str, until_ms: Option<u64>) -> Result<usize> {
+async fn retry_oldest(
+    cx: &Context,
+    group: &str,
+    until_ms: Option<u64>,
+    count_max: usize,
+) -> Result<usize> {
     let client = &cx.cluster.client;
     let mut letters = client.oldest_dead_letters(group, SHOWN_MAX as u32).await?;
     letters.retain(|letter| Some(letter.message.store_timestamp) <= until_ms);
-    if let Some(letter) = letters.iter().find(|letter| letter.origin().is_none()) {
+    let (mut letters, unknown): (Vec<_>, Vec<_>) =
+        letters.into_iter().partition(|letter| letter.origin().is_some());
+    if letters.is_empty()
+        && let Some(letter) = unknown.first()
+    {
         let id = letter.message.message_id();
         return Err(Error::conflict(t!(
             "the original topic of {id} is unknown",
@@ -222,12 +233,19 @@ async fn retry_oldest(cx: &Context, group: &str, until_ms: Option<u64>) -> Resul
         ))
         .hint(t!("Delete that dead letter, and try again.", "请删除这条死信后重试。")));
     }
+    letters.truncate(count_max);
     client.check_dead_letter_deletion(&letters).await?;
     let result = client.admin().retry_dead_letters(&letters).await?;
     // A repetition of the action must not redeliver the messages before a failure.
     let done = &letters[..result.retried + result.repeated];
-    client.delete_dead_letters(done).await?;
-    result.failed.map_or(Ok(done.len()), |(_, error)| Err(error.into()))
+    let count = done.len();
+    client.delete_dead_letters(done).await.map_err(|error| {
+        Error::from(error).context(t!(
+            "failed to delete the dead letters that were just retried ({count})",
+            "未能删除刚刚重试的 {count} 条死信"
+        ))
+    })?;
+    result.failed.map_or(Ok(count), |(_, error)| Err(error.into()))
 }
 
 /// Deletes the selected dead letters, and the older dead letters of their queues.

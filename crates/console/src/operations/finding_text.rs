@@ -2,7 +2,7 @@
 
 use hotfire_client::health::Kind;
 
-use super::{cluster_advice, command_advice};
+use super::{cluster_advice, command_advice, specific_advice};
 use crate::locale::Text;
 
 /// The cause and the remedy of a finding in Chinese. Brokers report both only in English.
@@ -196,6 +196,9 @@ pub(super) fn chinese_advice(
     name: &str,
     fix: &str,
 ) -> Option<ChineseAdvice> {
+    if let Some((cause, remedy)) = specific_advice::in_chinese(fix) {
+        return Some(ChineseAdvice { cause, remedy });
+    }
     let mut advice = general_advice(kind, broker, name)?;
     advice.remedy += &command_advice::in_chinese(kind, fix);
     Some(advice)
@@ -329,7 +332,7 @@ fn general_advice(kind: Kind, broker: &str, name: &str) -> Option<ChineseAdvice>
         ),
         Kind::QueueOverloaded => advice(
             "该队列的写入速度超过了消费速度，其堆积占该主题的大部分。",
-            "请把消息分散到更多的键或队列，或加快监听器的处理。对于顺序或拉取的队列，增加消费者没有帮助。",
+            "请加快监听器的处理，或把消息分散到更多的键。对于顺序或拉取的队列，增加消费者没有帮助；增加队列会使键迁移，从而打乱其顺序。",
         ),
         _ => cluster_advice::in_chinese(kind, name)
             .map(|(cause, remedy)| ChineseAdvice { cause, remedy }),

@@ -28,6 +28,7 @@ mod scan;
 pub(crate) mod search;
 pub(crate) mod send;
 pub(crate) mod skip;
+mod specific_advice;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod transactions;

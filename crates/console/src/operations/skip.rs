@@ -68,7 +68,17 @@ pub(crate) async fn preview(cx: &Context) -> Result<SkipPreview> {
 }
 
 pub(crate) async fn skip(cx: &Context) -> Result<Outcome> {
-    let (SkipPreview { group, queue, offset, .. }, master, planned) = plan(cx).await?;
+    let (SkipPreview { group, queue, offset, skipped, .. }, master, planned) = plan(cx).await?;
+    let text = cx.fields.get("skipped").unwrap_or("1");
+    let confirmed: i64 =
+        text.parse().map_err(|_| invalid("skipped", text, t!("a number", "数字")))?;
+    if skipped > confirmed {
+        return Err(Error::conflict(t!(
+            "{group} would skip {skipped} messages instead of {confirmed}; no changes were made",
+            "{group} 将跳过 {skipped} 条消息，而不是 {confirmed} 条；未做任何更改"
+        ))
+        .hint(t!("Reload the group's page.", "请刷新消费者组页面。")));
+    }
     let mut reset = Plan::default();
     reset.push_reset(&[master], &group, None, &[planned]);
     let authorized = reset.assume_authorized(&cx.cluster.client.admin());

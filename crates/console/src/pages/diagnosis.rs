@@ -62,7 +62,7 @@ fn fields(cx: &Context, group: &str, problem: &Problem) -> Markup {
     let remedy = advice.map_or(&finding.fix, |advice| &advice.remedy);
     let topic = finding.topic.as_deref();
     html! { dl {
-        dt { (t!("Cause", "原因")) } dd { (cause) @if advice.is_some() { (original_report(&finding.detail)) } }
+        dt { (t!("Cause", "原因")) } dd { (cause) @if advice.is_some() { (original_report(&finding.detail, &finding.fix)) } }
         @if let Some(topic) = topic { dt { (t!("Topic", "主题")) } dd { (topic_link(topic)) } }
         @if let Some(queue) = finding.queue_id {
             dt { (t!("Queue", "队列")) } dd .name { (broker) ":" (queue) }

@@ -31,6 +31,7 @@ pub(crate) fn preview(cx: &Context, preview: &SkipPreview) -> Page {
         )) }
         (hidden("group", group)) (hidden("topic", topic))
         (hidden("queue", queue)) (hidden("offset", &offset.to_string()))
+        (hidden("skipped", &skipped.to_string()))
     };
     let submit = html! { button .danger { (t!("Skip this message", "跳过这条消息")) } };
     Page::new(t!("Skip a message", "跳过消息"), page_form(cx, inside, submit, &group_page))

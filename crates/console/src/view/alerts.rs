@@ -18,6 +18,8 @@ pub(crate) enum Details {
 /// Renders a list of alerts, or nothing if the list is empty. A symptom is listed under its cause.
 pub(crate) fn alerts(alerts: &[Alert], details: Details) -> Markup {
     let has_details = |alert: &Alert| match details {
+        // No page shows the size of a loss.
+        _ if alert.finding.as_ref().is_some_and(Finding::is_loss) => true,
         Details::OfBrokers => alert.link.starts_with("/broker"),
         Details::OfDifferences => alert.is_difference,
     };
@@ -30,6 +32,9 @@ pub(crate) fn alerts(alerts: &[Alert], details: Details) -> Markup {
                 @if let Some(finding) = &alert.finding { span .remedy { (remedy(finding)) } }
                 @for symptom in alerts.iter().filter(|other| other.symptom_of == Some(index)) {
                     small .symptom { (t!("Symptom: ", "连带问题：")) (with_code(symptom.message.as_str())) }
+                    @if let (Some(own), Some(cause)) = (&symptom.finding, &alert.finding) {
+                        @if own.has_fix_beside(cause) { span .remedy { (remedy(own)) } }
+                    }
                 }
             }
         }
@@ -51,16 +56,16 @@ fn remedy(finding: &Finding) -> Markup {
 
 fn cause(finding: &Finding) -> Markup {
     html! { div .cause { @match finding.advice.as_ref().filter(|_| is_chinese()) {
-        Some(advice) => { (with_code(advice.cause)) (original_report(&finding.detail)) },
+        Some(advice) => { (with_code(advice.cause)) (original_report(&finding.detail, &finding.fix)) },
         None => (with_code(&sentence(&finding.detail))),
     } } }
 }
 
-/// Renders a broker's own description, collapsed. Only that text has facts such as an address.
-pub(crate) fn original_report(detail: &str) -> Markup {
+/// Renders a broker's own description and fix, collapsed. Only that text has facts such as an address.
+pub(crate) fn original_report(detail: &str, fix: &str) -> Markup {
     html! { details .original {
         summary { (t!("Broker report", "英文原文")) }
-        span lang="en" { (with_code(detail)) }
+        span lang="en" { (with_code(&sentence(detail))) " " (with_code(&sentence(fix))) }
     } }
 }
 

@@ -77,7 +77,7 @@ fn offset_reset_matches_its_preview() {
         fixture.control.sleep(5 * SECOND).await;
         let message = format!("/message?topic={TOPIC}&id={}", sent.message_id);
         let shown = fixture.get(&message).await;
-        assert!(shown.body.contains("Consumed, or skipped by an offset reset"), "{}", shown.body);
+        assert!(shown.body.contains("offset has passed this message"), "{}", shown.body);
         let mistyped = fixture.get(&format!("/group/reset?group=GC&topic={TOPIC}&to=first")).await;
         assert_eq!(mistyped.status, 404, "{}", mistyped.body);
         let preview = format!("/group/reset?group=CG&topic={TOPIC}&to=first");

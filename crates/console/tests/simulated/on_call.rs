@@ -25,6 +25,8 @@ fn a_skipped_message_is_shown_as_skipped_and_is_skipped_only_once() {
         let skip = |offset| json!({ "group": "CG", "topic": TOPIC, "queue": "broker-a:0", "offset": offset });
         let page = format!("/group/skip?group=CG&topic={TOPIC}&queue=broker-a:0&offset=0");
         assert_eq!(fixture.query(&page).await["skipped"], 1);
+        let unconfirmed = fixture.try_action("/group/skip", skip(1), "").await;
+        assert_eq!(unconfirmed.status, 409, "two messages would be skipped");
         fixture.action("/group/skip", skip(0)).await;
         let status = async |id: &String| {
             fixture.query(&format!("/message?topic={TOPIC}&id={id}")).await["groups"][0].clone()

@@ -1,12 +1,14 @@
 //! Handlers that query and modify routes for clients and admin tools (105, 106, 205, 206, 216, 224,
 //! 304, 311–313, 327).
 
+use std::net::SocketAddr;
+
 use protocol::body::TopicList;
 use protocol::header::{
     AddWritePermResponseHeader, DeleteTopicInNamesrvRequestHeader, GetRouteInfoRequestHeader,
     GetTopicsByClusterRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
-use protocol::known_brokers::ENDPOINT_FIELD;
+use protocol::known_brokers::{CLIENT_FIELD, ENDPOINT_FIELD};
 use protocol::leader::{CLAIMS_FIELD, Claim};
 use protocol::{RemotingCommand, ResponseCode};
 use rejections::{Cause, Rejection};
@@ -45,7 +47,8 @@ pub(crate) fn route(
         None => state.table().route_for_clients(&topic),
     };
     if request.ext_fields.get(ENDPOINT_FIELD).is_none() {
-        count_failed_send(state, connection, &topic, route.is_some());
+        let behind_gateway = request.ext_fields.get(CLIENT_FIELD).and_then(|it| it.parse().ok());
+        count_failed_send(state, (connection, behind_gateway), &topic, route.is_some());
     }
     let Some(mut route) = route else {
         let remark = format!(
@@ -58,13 +61,21 @@ pub(crate) fn route(
     Ok(success(request).with_body(route.encode()))
 }
 
-fn count_failed_send(state: &State, connection: &Connection, name: &str, is_found: bool) {
+fn count_failed_send(
+    state: &State,
+    (connection, behind_gateway): (&Connection, Option<SocketAddr>),
+    name: &str,
+    is_found: bool,
+) {
     // The request's task can start after the connection has closed, which would leave an entry.
     let is_found = is_found || connection.is_closed();
-    let Some(topic) = state.missing_routes.observe(connection.id(), name, is_found) else { return };
-    let reason = format!("the topic {topic} has no route");
+    let now = state.clock.monotonic();
+    let client = (connection.id(), behind_gateway);
+    let Some(topic) = state.missing_routes.observe(now, client, name, is_found) else { return };
+    let of_client = behind_gateway.map(|address| format!(" for its client {}", address.ip()));
+    let reason = format!("the topic {topic} has no route{}", of_client.unwrap_or_default());
     let rejection = Rejection::new(Cause::MissingTopic, connection.peer_addr().ip(), &reason);
-    state.rejections.record(state.clock.monotonic(), rejection.of("", &topic));
+    state.rejections.record(now, rejection.of("", &topic));
 }
 
 /// Like [`route`], but a test server first creates a missing topic.

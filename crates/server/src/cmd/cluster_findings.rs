@@ -1,6 +1,6 @@
 //! Formats the findings of `cluster check`, each cause before its symptoms.
 
-use hotfire_client::health::{Finding, Incident, Kind};
+use hotfire_client::health::{Finding, Incident};
 use serde_json::json;
 
 use crate::term::block::block;
@@ -14,8 +14,7 @@ pub(super) fn blocks(incidents: &[Incident]) -> String {
         for symptom in symptoms {
             values.push(("symptom", format!("{}: {}", title(symptom), symptom.detail)));
         }
-        let has_own_fix =
-            |symptom: &&Finding| cause.kind == Kind::ReplicaOutOfSync && symptom.kind == cause.kind;
+        let has_own_fix = |symptom: &&Finding| symptom.has_fix_beside(cause);
         for finding in std::iter::once(cause).chain(symptoms.iter().filter(has_own_fix)) {
             let fix = ("fix", finding.fix.clone());
             if !values.contains(&fix) {
@@ -37,13 +36,18 @@ fn title(Finding { kind, broker, name, .. }: &Finding) -> String {
 
 /// Formats one row per finding, for a pipe or a file.
 pub(super) fn rows(incidents: &[Incident]) -> String {
-    let row = |finding: &Finding| {
-        let Finding { kind, broker, name, detail, fix, .. } = finding.clone();
+    let row = |finding: &Finding, cause: &Finding| {
+        let Finding { kind, broker, name, detail, mut fix, .. } = finding.clone();
+        if fix != cause.fix && !finding.has_fix_beside(cause) {
+            fix = format!("first resolve {}", title(cause));
+        }
         let broker = if broker.is_empty() { "-".to_owned() } else { broker };
         vec![kind.severity().into(), kind.name().into(), broker, name, detail, fix]
     };
-    let findings = incidents.iter().flat_map(Incident::findings);
-    table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], findings.map(row))
+    let rows = incidents
+        .iter()
+        .flat_map(|incident| incident.findings().map(|finding| row(finding, &incident.cause)));
+    table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], rows)
 }
 
 /// Formats one JSON object per finding. A symptom names its cause.

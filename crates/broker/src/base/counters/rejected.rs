@@ -6,9 +6,10 @@ use acl::{Denial, Permission};
 use protocol::body::Quota;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use rejections::{Cause, Rejection, Rejections};
+use remoting::Reply;
 use runtime::Monotonic;
 
-use crate::base::Refusal;
+use crate::base::{HandlerResult, Refusal};
 
 /// Counts a denied request of a producer or a consumer. A tool reports a denial to its user instead.
 pub(crate) fn record_denial(
@@ -36,33 +37,46 @@ pub(crate) fn record_denial(
     table.record(now, rejection);
 }
 
-/// Counts `request` if it is an authorized send that `response` rejects.
-pub(crate) fn record_response(
+/// Counts an authorized send, unless `result` shows that it is stored.
+pub(crate) fn record_result(
     table: &Rejections,
     (now, peer): (Monotonic, IpAddr),
     request: &RemotingCommand,
-    response: &RemotingCommand,
+    result: &HandlerResult,
 ) {
-    if response.response_code().is_stored() {
-        return;
-    }
-    let has_quota = response.ext_fields.get(Quota::RETRY_HOLD_FIELD).is_some();
-    let cause = cause_of(response.response_code(), has_quota);
-    let reason = response.remark.as_deref().unwrap_or_default();
+    let (cause, reason) = match result {
+        Err(refusal) if refusal.code.is_stored() => return,
+        Err(refusal) => (cause_of_refusal(refusal), refusal.remark.as_str()),
+        Ok(Reply { command: response, .. }) => {
+            if response.response_code().is_stored() {
+                return;
+            }
+            let has_quota = response.ext_fields.get(Quota::RETRY_HOLD_FIELD).is_some();
+            let reason = response.remark.as_deref().unwrap_or_default();
+            (cause_of(response.response_code(), has_quota), reason)
+        }
+    };
     let account = acl::claimed_access_key(request).unwrap_or_default();
     table.record(now, Rejection::new(cause, peer, reason).of(account, topic_of(request)));
 }
 
 /// Describes a send to `topic` that the fast path rejects.
 pub(crate) fn of_refusal<'a>(refusal: &'a Refusal, peer: IpAddr, topic: &'a str) -> Rejection<'a> {
-    let cause = cause_of(refusal.code, refusal.retry_hold_ms.is_some());
-    Rejection::new(cause, peer, &refusal.remark).of("", topic)
+    Rejection::new(cause_of_refusal(refusal), peer, &refusal.remark).of("", topic)
+}
+
+fn cause_of_refusal(refusal: &Refusal) -> Cause {
+    if refusal.is_permanent {
+        return Cause::InvalidMessage;
+    }
+    cause_of(refusal.code, refusal.retry_hold_ms.is_some())
 }
 
 fn cause_of(code: ResponseCode, has_quota: bool) -> Cause {
     match code {
         _ if has_quota => Cause::Quota,
         ResponseCode::TOPIC_NOT_EXIST => Cause::MissingTopic,
+        ResponseCode::NO_PERMISSION => Cause::Forbidden,
         ResponseCode::SYSTEM_BUSY
         | ResponseCode::SYSTEM_ERROR
         | ResponseCode::SERVICE_NOT_AVAILABLE => Cause::Unavailable,

@@ -50,7 +50,8 @@ pub(super) async fn refresh(replica: &Replica, tier: &Tier) -> Result<Vec<StoreI
 pub(super) fn fix(replica: &Replica, store: StoreId) -> String {
     format!(
         "recover its messages with `hotfire store restore -c FILE --store-id {store} --data DIR`. \
-         If no broker uses it, delete it with `hotfire tier delete-history {} {store}`",
+         If no broker uses it, delete it with `hotfire tier delete-history {} {store}`, and add \
+         `--force` within 24 hours of its last write",
         replica.name
     )
 }

@@ -30,8 +30,10 @@ pub(super) fn pauses(subject: &Subject<'_>) -> Vec<GroupFinding> {
             fix,
         )];
     }
+    // Another broker may have other permissions, for example while it is drained.
+    let broker = word(&subject.pulls.name);
     if !permission::is_readable(subject.pulls.config().permission) {
-        let fix = "run `hotfire broker config brokerPermission=6`".to_owned();
+        let fix = format!("run `hotfire broker config --broker {broker} brokerPermission=6`");
         return vec![paused("the broker is not readable".to_owned(), fix)];
     }
     let is_closed = |name: &&String| {
@@ -41,7 +43,10 @@ pub(super) fn pauses(subject: &Subject<'_>) -> Vec<GroupFinding> {
         let config = subject.pulls.tables.topic(name);
         let is_writable = config.is_some_and(|config| permission::is_writable(config.perm));
         let letters = if is_writable { "rw" } else { "r" };
-        let fix = format!("run `hotfire topic update {} --permission {letters}`", word(name));
+        let fix = format!(
+            "run `hotfire topic update {} --broker {broker} --permission {letters}`",
+            word(name)
+        );
         let mut found = paused(format!("the topic {name} is not readable"), fix);
         found.topic = Some(name.clone());
         found

@@ -69,8 +69,8 @@ pub(super) fn find(queues: &[Lagging<'_>]) -> Option<GroupFinding> {
         "the lag is growing, and queue {id} of {topic} has {percent}% of it ({lag} messages), \
          because it receives messages faster than the group consumes them"
     );
-    let fix = "spread the messages over more keys or queues, or speed up the listener; \
-               further consumers do not share an ordered or pulled queue";
+    let fix = "speed up the listener, or spread the messages over more keys; further consumers do not \
+               share an ordered or pulled queue, and further queues move keys, which breaks their order";
     let mut found = super::subject::finding("queue-overloaded", detail, fix.to_owned());
     found.topic = Some(topic.clone());
     found.queue_id = Some(*id);

@@ -145,6 +145,9 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
             pauses.iter().any(|pause| pause.topic.as_ref().is_none_or(|paused| paused == topic));
         !is_paused && (hindrances.is_empty() || position.delivered > position.head)
     });
+    // A quota makes the lag grow, although the listener may be fast enough.
+    let overloaded =
+        if hindrances.is_empty() { overloaded_queues(subject, &unexplained) } else { Vec::new() };
     findings.extend(failing);
     findings.extend(pauses);
     findings.extend(hindrances);
@@ -155,7 +158,7 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
         findings.extend(group_causes::hung_delivery(subject));
     }
     findings.extend(queue_causes::collect(subject, &unexplained, is_offline));
-    findings.extend(overloaded_queues(subject, &unexplained));
+    findings.extend(overloaded);
     findings
 }
 

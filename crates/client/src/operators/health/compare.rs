@@ -371,6 +371,9 @@ fn requires_presence(kind: Kind) -> bool {
     matches!(kind, Kind::AccountDiffers | Kind::GroupDiffers | Kind::QuotaDiffers)
 }
 
+/// The settings with which an operator drains one broker, or keeps its messages for longer.
+const HARMFUL_TO_COPY: [&str; 2] = ["brokerPermission", protocol::retention::SETTING];
+
 /// Reports each broker whose value is not more common than every other value.
 fn outliers(kind: Kind, name: &str, values: &[(&str, Option<&String>)]) -> Vec<Finding> {
     let mut variants: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
@@ -387,10 +390,13 @@ fn outliers(kind: Kind, name: &str, values: &[(&str, Option<&String>)]) -> Vec<F
             format!("{}, unlike on {}", describe(kind, *value, *expected), others.join(", "));
         for broker in brokers {
             let mut finding = Finding::new(kind, broker, name, &detail);
-            // In a tie, neither value is known to be the intended value.
-            let majority = expected.filter(|value| others.len() > brokers.len() && is_word(value));
-            if let Some(value) = majority.filter(|_| kind == Kind::SettingDiffers) {
-                finding.fix = format!("run `hotfire broker config {name}={value}`");
+            // Without a majority, no value is known to be the intended value.
+            let majority =
+                expected.filter(|value| 2 * others.len() > values.len() && is_word(value));
+            let is_safe = kind == Kind::SettingDiffers && !HARMFUL_TO_COPY.contains(&name);
+            if let Some(value) = majority.filter(|_| is_safe) {
+                finding.fix =
+                    format!("run `hotfire broker config --broker {broker} {name}={value}`");
             }
             findings.push(finding);
         }

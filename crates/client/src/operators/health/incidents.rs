@@ -20,6 +20,14 @@ impl Incident {
     }
 }
 
+impl Finding {
+    /// Returns true if this symptom needs its own fix in addition to that of its `cause`, as each broker
+    /// on a dead host does.
+    pub fn has_fix_beside(&self, cause: &Finding) -> bool {
+        cause.kind == Kind::ReplicaOutOfSync && self.kind == cause.kind && self.fix != cause.fix
+    }
+}
+
 impl Survey {
     /// Groups the `findings` of a check of this survey, with the errors first. Each finding is in exactly
     /// one incident.

@@ -49,7 +49,7 @@ impl Admin {
             return false;
         };
         let checked = self.check_permissions(&replica.address, &[request]).await;
-        !checked.is_err_and(|error| error.is_denied())
+        matches!(checked, Ok(true))
     }
 }
 
