@@ -150,10 +150,12 @@ async fn check_hidden_from(session: &Session, account: &str) -> Step {
 /// Consumes one of two queues more slowly than it grows.
 pub(super) async fn overload_queue(cx: &Context<'_>) -> Step {
     let session = cx.session;
-    let stall_ms = session.setting("consumerStallTime").await?.parse().unwrap_or(u64::MAX);
-    if stall_ms > STALL_MS_MAX {
-        return Ok(());
-    }
+    // A simulated broker lists only the settings that differ from their defaults.
+    let response = session.get(Code::GET_BROKER_CONFIG, json!({})).await?;
+    let settings = String::from_utf8_lossy(&response.command.body);
+    let value = settings.lines().find_map(|line| line.strip_prefix("consumerStallTime="));
+    let stall_ms = value.and_then(|value| value.parse::<u64>().ok());
+    let Some(stall_ms) = stall_ms.filter(|ms| *ms <= STALL_MS_MAX) else { return Ok(()) };
     cx.create(2, &GroupChange::default()).await?;
     let began_ms = cx.now_ms();
     // The finding needs two windows of half the stall time, which begin and end at a sample.

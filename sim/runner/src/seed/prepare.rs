@@ -75,6 +75,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
         config.store.retention.keeps_unconsumed = plan.has(sim_capsule::Feature::KeepUnconsumed);
         if plan.has(sim_capsule::Feature::Devices) {
             config.consumer_stall_ms = CONSUMER_STALL_MS;
+            config.properties.push(("consumerStallTime".to_owned(), CONSUMER_STALL_MS.to_string()));
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
