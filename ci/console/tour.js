@@ -233,8 +233,8 @@ async function popGroup(v, { team }) {
 
 async function pushGroup(v, { team, isOperator }) {
   const { topic, group, otherGroup } = await seedPushGroup(v, team);
-  const own = `.statuses li:has(a:text-is("${group}"))`;
-  const other = `.statuses li:has(a:text-is("${otherGroup}"))`;
+  const own = `.statuses li:has(.name:text-is("${group}"))`;
+  const other = `.statuses li:has(.name:text-is("${otherGroup}"))`;
   await v.navigate('/messages');
   await v.fill({ topic });
   await v.click(SUBMIT);

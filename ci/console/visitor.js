@@ -28,7 +28,7 @@ function inspect(allowed) {
     .flatMap((element) => [element.getAttribute('placeholder'), element.getAttribute('aria-label')]);
   const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   while (walker.nextNode()) {
-    const isData = walker.currentNode.parentElement.closest('code, pre, textarea, noscript, .name, .clipped, .notice.bad, small[lang=en]');
+    const isData = walker.currentNode.parentElement.closest('code, pre, textarea, noscript, .name, .clipped, .notice.bad, .original [lang=en]');
     if (!isData) strings.push(walker.currentNode.data);
   }
   // Test data contains hyphens or underscores, resources contain a colon, and identifiers contain several capital letters.

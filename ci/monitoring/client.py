@@ -16,6 +16,7 @@ UPDATE_CONSUMER_OFFSET = 15
 UPDATE_AND_CREATE_TOPIC = 17
 HEART_BEAT = 34
 LOCK_BATCH_MQ = 41
+SET_QUOTA = 330_070
 # SUCCESS, PULL_NOT_FOUND and PULL_RETRY_IMMEDIATELY.
 ACCEPTED_CODES = (0, 19, 20)
 RESPONSE_FLAG = 1
@@ -84,6 +85,10 @@ class Client:
     def lock(self) -> None:
         queue = {"topic": TOPIC, "brokerName": "broker-a", "queueId": 0}
         self.call(LOCK_BATCH_MQ, json.dumps({"consumerGroup": GROUP, "clientId": self.id, "mqSet": [queue]}).encode())
+
+    def set_quota(self, send_messages: int) -> None:
+        """Sets the topic's quota on this broker only."""
+        self.call(SET_QUOTA, json.dumps({"kind": "topic", "name": TOPIC, "sendMessages": send_messages}).encode())
 
     def propose_retention(self, retention: str) -> None:
         """Sets the topic's retention without confirming a loss."""

@@ -174,15 +174,16 @@ def resume_decommission(cluster: Cluster) -> None:
 
 @remedy
 def repeat_incomplete_changes(cluster: Cluster) -> None:
-    start_two_brokers(cluster)
+    second = start_two_brokers(cluster)
     changes = {
-        "topic-differs": ["topic", "update", TOPIC, "--retention", "365d"],
+        "topic-differs": ["topic", "update", TOPIC, "--retention", "48h", "--yes"],
         "group-differs": ["group", "update", GROUP, "--max-retries", "5"],
         "quota-differs": ["quota", "set", "--topic", TOPIC, "--send-messages", "100"],
     }
     # An interrupted command reaches only one broker.
-    for change in changes.values():
-        cluster.run(*change, "--broker", "broker-a")
+    cluster.run(*changes["topic-differs"], "--broker", "broker-b")
+    cluster.run(*changes["group-differs"], "--broker", "broker-b")
+    cluster.connect(second).set_quota(100)
     for kind, change in changes.items():
         printed(cluster, kind, change[0])
         cluster.run(*change)
