@@ -161,6 +161,20 @@ def give_up_backlog_of_full_disk(cluster: Cluster) -> None:
 
 
 @remedy
+def give_up_backlog_of_filling_disk(cluster: Cluster) -> None:
+    broker = cluster.start_single(diskSpaceKeepUnconsumed="true")
+    client = start_consumer(cluster, broker)
+    client.send(bytes(1 << 20))
+    fill_log(client, 20)
+    fault = broker.inject("disk-filling")
+    run_printed(cluster, printed(cluster, "disk-filling", "group reset")[0])
+    # Consumed messages stay until they expire, or until the disk is fuller.
+    wait_until("no group keeps a segment", lambda: not any("`" in fix for fix in fixes(cluster, "disk-filling")))
+    fault.unlink()
+    await_end(cluster, "disk-filling")
+
+
+@remedy
 def resume_decommission(cluster: Cluster) -> None:
     client = cluster.connect(start_two_brokers(cluster))
     client.commit(0)
@@ -191,12 +205,77 @@ def repeat_incomplete_changes(cluster: Cluster) -> None:
 
 
 @remedy
+def repeat_account_change(cluster: Cluster) -> None:
+    root = "accounts:\n- {accessKey: the-root, secretKey: root-secret, admin: true}\n"
+    files = [cluster.directory / name for name in ("a.yml", "b.yml")]
+    for file in files:
+        file.write_text(root)
+    cluster.account = ("the-root", "root-secret")
+    cluster.settings.update(aclEnable="true", aclFile=files[1])
+    cluster.start_single(aclFile=files[0])
+    add_broker(cluster, "broker-b")
+    follow(cluster, "broker-not-joined", "broker join")
+    # An interrupted deletion has left the account on one broker.
+    files[0].write_text(root + "- {accessKey: the-shop, secretKey: shop-secret}\n")
+    run_printed(cluster, f"{printed(cluster, 'account-differs', 'account')[0]} delete the-shop")
+    await_end(cluster, "account-differs")
+
+
+@remedy
+def stop_second_master(cluster: Cluster) -> None:
+    start_consumer(cluster, cluster.start_single())
+    second = cluster.start_server("broker", "second", cluster.settings)
+    reset = printed(cluster, "several-masters", "group reset")[0]
+    second.stop()
+    await_end(cluster, "several-masters")
+    # The remaining master returns to the routes with its next registration.
+    await_end(cluster, "broker-missing")
+    run_printed(cluster, f"{reset} {GROUP} -t {TOPIC} --to 5m")
+
+
+@remedy
+def raise_read_quota(cluster: Cluster) -> None:
+    client = start_consumer(cluster, cluster.start_single(consumerStallTime=STALL_MS))
+    client.send(bytes(10_000))
+    cluster.run("quota", "set", "--group", GROUP, "--read-bytes", 1_000)
+
+    def read() -> None:
+        with suppress(Failed):
+            client.pull(0)
+
+    command = printed(cluster, "group-throttled", "quota set", read)[0]
+    run_printed(cluster, f"{command} --group {GROUP} --read-bytes 100000000")
+    await_end(cluster, "group-throttled", read)
+
+
+@remedy
+def correct_failing_consumers(cluster: Cluster) -> None:
+    client = cluster.connect(cluster.start_single(consumerStallTime=STALL_MS))
+    for _ in range(30):
+        client.send()
+    cluster.run("consume", "-t", TOPIC, "-g", GROUP, "--from", "first", "--max", 30, "--reject")
+    follow(cluster, "group-failing", "dlq list")
+
+
+@remedy
 def restore_majority_setting(cluster: Cluster) -> None:
     start_two_brokers(cluster)
     add_broker(cluster, "broker-c")
     follow(cluster, "broker-not-joined", "broker join")
     cluster.run("broker", "config", "--broker", "broker-c", "transactionCheckMax=7")
     follow(cluster, "setting-differs", "broker config")
+
+
+@remedy
+def repair_bucket(cluster: Cluster) -> None:
+    bucket = cluster.start_bucket()
+    client = cluster.connect(cluster.start_single())
+    bucket.is_down = True
+    command = printed(cluster, "tier-failing", "tier status", client.send)[0]
+    if "503" not in cluster.try_run(*shlex.split(command)[1:]).stdout:
+        raise Failed(f"{command} does not show the bucket's error")
+    bucket.is_down = False
+    await_end(cluster, "tier-failing")
 
 
 def lose_store_with_backup(cluster: Cluster) -> Server:

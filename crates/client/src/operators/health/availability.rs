@@ -39,6 +39,9 @@ impl Survey {
         findings.extend(self.replicas.iter().flat_map(reported));
         findings.extend(uneven_leaders(&self.replicas));
         findings.sort();
+        // A client retries on each replica, so all of them report its failures.
+        findings
+            .dedup_by(|next, first| next.broker == first.broker && next.is_of_same_client(first));
         findings
     }
 }

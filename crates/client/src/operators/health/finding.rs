@@ -131,6 +131,13 @@ pub enum Kind {
 }
 
 impl Kind {
+    pub(super) fn is_mistake_of_client(self) -> bool {
+        matches!(
+            self,
+            Self::ClientDenied | Self::TopicMissing | Self::SendsRejected | Self::HandshakesFailing
+        )
+    }
+
     /// All kinds.
     pub const ALL: &[Self] = &[
         Self::BrokerMissing,
@@ -300,6 +307,12 @@ impl Finding {
     pub fn needs_restore(&self) -> bool {
         matches!(self.kind, Kind::TierConflict | Kind::BrokerNotJoined)
             && self.fix.contains("hotfire store restore")
+    }
+
+    /// Returns true if both findings report one mistake of an application.
+    pub(super) fn is_of_same_client(&self, other: &Self) -> bool {
+        self.kind.is_mistake_of_client()
+            && (self.kind, &self.name, &self.fix) == (other.kind, &other.name, &other.fix)
     }
 
     pub(super) fn new(kind: Kind, broker: &str, name: &str, detail: impl Into<String>) -> Self {

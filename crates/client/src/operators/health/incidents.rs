@@ -74,7 +74,7 @@ impl Survey {
                 self.dead_host(other) == Some(host) || namesrv_of(other).map(host_of) == Some(host)
             }),
             Kind::NamesrvUnreachable => namesrv_of(other) == Some(&cause.name),
-            _ => false,
+            _ => cause.is_of_same_client(other),
         }
     }
 
@@ -120,6 +120,7 @@ fn depth(finding: &Finding) -> u8 {
         Kind::TierConflict | Kind::DiskStalled | Kind::DiskFull => 0,
         Kind::ReplicaOutOfSync | Kind::BrokerMissing | Kind::DecommissionPending => 1,
         Kind::NamesrvUnreachable if finding.broker.is_empty() => 2,
+        kind if kind.is_mistake_of_client() => 2,
         _ => NO_CAUSE,
     }
 }
@@ -177,6 +178,14 @@ mod tests {
                 (Kind::NamesrvUnreachable, 1)
             ]
         );
+    }
+
+    #[test]
+    fn a_client_that_fails_on_several_brokers_is_one_incident() {
+        let findings = [("a", "shop"), ("b", "shop"), ("b", "bank")]
+            .map(|(broker, account)| Finding::new(Kind::ClientDenied, broker, account, "denied"));
+        let expected = [(Kind::ClientDenied, 1), (Kind::ClientDenied, 0)];
+        assert_eq!(summarize(Vec::new(), &findings), expected);
     }
 
     #[test]
