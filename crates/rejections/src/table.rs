@@ -80,6 +80,11 @@ impl fmt::Debug for Rejections {
 impl Rejections {
     /// Counts a rejection.
     pub fn record(&self, now: Monotonic, rejection: Rejection<'_>) {
+        self.add(now, rejection);
+    }
+
+    /// Counts a rejection, and returns its streak.
+    fn add(&self, now: Monotonic, rejection: Rejection<'_>) -> Streak {
         let Rejection { cause, reason, grant, count, .. } = rejection;
         let peer = rejection.peer.to_canonical();
         let mut source = Source {
@@ -108,12 +113,23 @@ impl Rejections {
         let reason = printable(reason.lines().next().unwrap_or_default(), REASON_LEN_MAX);
         let grant = grant.map(str::to_owned);
         sources.insert(source, Failures { streak, peer, reason, grant });
+        streak
     }
 
     /// Counts a failed TLS handshake, and logs at most one every 10 s.
     pub fn record_handshake(&self, now: Monotonic, peer: SocketAddr, error: &io::Error) {
         let reason = error.to_string();
-        self.record(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
+        let streak = self.add(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
+        // A healthy client also abandons a handshake, if it exits at that moment.
+        let is_abandoned = matches!(
+            error.kind(),
+            io::ErrorKind::UnexpectedEof
+                | io::ErrorKind::ConnectionReset
+                | io::ErrorKind::BrokenPipe
+        );
+        if is_abandoned && !streak.is_reported(now) {
+            return;
+        }
         if let Some(suppressed) = self.handshake_log.admit(now) {
             tracing::warn!(%peer, suppressed, "failed to complete a TLS handshake: {reason}");
         }
