@@ -182,8 +182,10 @@ mod tests {
 
     #[test]
     fn a_client_that_fails_on_several_brokers_is_one_incident() {
-        let findings = [("a", "shop"), ("b", "shop"), ("b", "bank")]
-            .map(|(broker, account)| Finding::new(Kind::ClientDenied, broker, account, "denied"));
+        let findings = [("a", "shop"), ("b", "shop"), ("b", "bank")].map(|(broker, account)| {
+            let fix = "correct the key".to_owned();
+            Finding { fix, ..Finding::new(Kind::ClientDenied, broker, account, "denied") }
+        });
         let expected = [(Kind::ClientDenied, 1), (Kind::ClientDenied, 0)];
         assert_eq!(summarize(Vec::new(), &findings), expected);
     }
