@@ -1,5 +1,6 @@
 //! The responses of `cluster check`, and the reaction of a cluster to a failing device.
 
+mod applications;
 mod devices;
 mod losses;
 mod outages;

@@ -1,8 +1,9 @@
 //! HC1: the cluster check finds no problem in a healthy cluster.
 
+use super::applications::{may_have_large_lag, may_have_rejections};
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
-use crate::history::{CANARY_GROUP, CANARY_TOPIC, Finding};
+use crate::history::{CANARY_GROUP, Finding};
 use crate::invariant::Rule;
 use crate::ledger::Entry;
 use crate::prelude::*;
@@ -45,12 +46,9 @@ const OF_GROUPS: &[&str] = &[
     "messages-skipped",
     "queue-blocked-by-filter",
     "queue-blocked-by-message",
-    "queue-overloaded",
     "queue-without-owner",
     "subscriptions-differ",
 ];
-/// The findings about the producers of a topic, which send invalid messages on purpose.
-const OF_PRODUCERS: &[&str] = &["sends-rejected", "topic-missing"];
 
 pub(super) const RULE: Rule = Rule(&CLAIM, on_model);
 
@@ -59,8 +57,9 @@ const CLAIM: Claim = Claim {
     sentence: "A healthy, settled cluster has no findings except those that wait for an operator.",
     source: "operators ignore a check that reports a healthy cluster",
     limits: "A cluster is settled 45 s after its last fault, or after 10 s if it has converged. \
-             A warning about a filling disk must be true. \
-             The groups and producers other than the canary's are not checked.",
+             A warning about a filling disk must be true. A finding about rejected sends or a growing \
+             lag is checked for the applications whose requests are in the history. \
+             Other findings about groups are checked only for the canary.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -69,8 +68,14 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
             format!("the check of a healthy cluster failed: {:?}", sample.report.error)
         });
         for finding in &sample.report.findings {
-            let is_true =
-                finding.kind == "disk-filling" && has_filling_disk(model, sample, finding);
+            let is_true = match finding.kind {
+                "disk-filling" => has_filling_disk(model, sample, finding),
+                "sends-rejected" | "topic-missing" => {
+                    may_have_rejections(model, sample, &finding.name)
+                }
+                "queue-overloaded" => may_have_large_lag(model, sample, &finding.name),
+                _ => false,
+            };
             found.check(is_true || awaits_operator(finding), [sample.index], || {
                 format!("a healthy cluster has the finding {}: {finding:?}", finding.kind)
             });
@@ -90,7 +95,6 @@ fn has_filling_disk(model: &Model<'_>, sample: &Sample<'_>, finding: &Finding) -
 fn awaits_operator(finding: &Finding) -> bool {
     AWAIT_OPERATOR.contains(&finding.kind)
         || OF_GROUPS.contains(&finding.kind) && finding.name != CANARY_GROUP
-        || OF_PRODUCERS.contains(&finding.kind) && finding.name != CANARY_TOPIC
 }
 
 /// Returns true if every server was running during the check, and remembered no fault.

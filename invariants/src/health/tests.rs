@@ -2,10 +2,10 @@
 
 use super::{devices, losses, outages, settled};
 use crate::device::Device;
-use crate::history::{CanaryProgress, ClusterOp, Finding, HealthReport, What};
+use crate::history::{CanaryProgress, ClusterOp, Finding, HealthReport, Outcome, What};
 use crate::invariant::Rule;
 use crate::ledger::{Deletion, Fault};
-use crate::testing::{Run, backlog_disk, deletion};
+use crate::testing::{Run, backlog_disk, deletion, placed, queue};
 
 #[track_caller]
 fn detects(rule: Rule, history: impl Fn(&mut Run, bool)) {
@@ -59,6 +59,49 @@ fn a_settled_cluster_has_only_the_findings_that_wait_for_an_operator() {
     detects(settled::RULE, |run, has_bug| {
         run.fault(partition());
         check(run, Some(if has_bug { "disk-slow" } else { "lost-tail" }), 50_000);
+    });
+}
+
+/// Records a check, long after a startup, that reports a warning of `kind` about `name`.
+fn report(run: &mut Run, kind: &'static str, name: String) {
+    run.fault(Fault::Started);
+    run.pass(50_000);
+    let finding = Finding { kind, name, ..Finding::default() };
+    let report = HealthReport { findings: vec![finding], ..HealthReport::default() };
+    run.event(What::Cluster { started_ms: run.now_ms(), op: ClusterOp::Reported(report) });
+}
+
+#[test]
+fn only_an_application_with_a_rejected_send_may_be_reported() {
+    for kind in ["sends-rejected", "topic-missing"] {
+        for accepted in [Outcome::Ok(placed(0)), Outcome::Unknown] {
+            detects(settled::RULE, |run, has_bug| {
+                let id = run.begin(0);
+                run.end(
+                    id,
+                    if has_bug { accepted.clone() } else { Outcome::Rejected { code: 13 } },
+                );
+                report(run, kind, queue().topic);
+            });
+        }
+    }
+}
+
+#[test]
+fn only_a_group_with_a_large_lag_may_be_reported() {
+    detects(settled::RULE, |run, has_bug| {
+        let group = || "g".to_owned();
+        run.event(What::Subscribed { group: group(), topic: queue().topic, tags: None });
+        let rejected = run.begin(100);
+        run.end(rejected, Outcome::Rejected { code: 13 });
+        for op in 0..100 {
+            let id = run.begin(op);
+            run.end(id, Outcome::Ok(placed(op.into())));
+            if has_bug || op > 0 {
+                run.event(What::Processed { group: group(), consumer: "c".to_owned(), id });
+            }
+        }
+        report(run, "queue-overloaded", group());
     });
 }
 
