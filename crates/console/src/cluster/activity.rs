@@ -8,7 +8,7 @@ use std::time::Duration;
 use hotfire_client::{Client, ClientError, Master};
 use message::topic;
 
-use super::access::Cluster;
+use super::access::{Cluster, PAGE_TIMEOUT};
 use super::cache::MISS_WAIT;
 use super::inventory::{Activity, Backlog, Topic, TopicActivity, TopicKind};
 use crate::error::Error;
@@ -51,6 +51,18 @@ impl Cluster {
         let known =
             |name| activity.topics.get(name).copied().filter(|_| topics.warnings.is_empty());
         normal.map(|it| (it.name.clone(), known(&it.name))).collect()
+    }
+
+    /// Returns those of the `names` whose topics the account may not read. The result is empty if a
+    /// broker responds too slowly for a page.
+    pub(crate) async fn denied_topics(
+        self: &Arc<Self>,
+        names: &BTreeSet<&String>,
+    ) -> BTreeSet<String> {
+        let all = self.topics().await;
+        let selected = all.list.iter().filter(|topic| names.contains(&topic.name)).collect();
+        let counted = self.clock.timeout(PAGE_TIMEOUT, self.count_messages(selected)).await;
+        counted.map(|(_, denied, _)| denied).unwrap_or_default()
     }
 
     async fn fetch_activity(self: Arc<Self>, last: Option<Arc<Activity>>) -> Activity {

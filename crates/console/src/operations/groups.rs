@@ -20,6 +20,8 @@ use crate::error::{Error, Result};
 use crate::history::Series;
 use crate::locale::Text;
 
+/// The maximum number of topics that are named for each group in a list.
+pub(crate) const TOPICS_SHOWN: usize = 3;
 /// The maximum number of consumers that are queried for their queues.
 const QUERIED_CONSUMERS_MAX: usize = 128;
 /// The time that a page waits for the consumers to report their queues.
@@ -47,6 +49,9 @@ pub(crate) struct GroupSummary {
     /// True if the account may not open the group's page.
     #[serde(skip)]
     pub(crate) is_denied: bool,
+    /// The displayed topics whose pages the account may not open.
+    #[serde(skip)]
+    pub(crate) denied_topics: BTreeSet<String>,
 }
 
 #[derive(Serialize)]
@@ -158,7 +163,8 @@ pub(crate) async fn list(cx: &Context) -> Result<GroupList> {
         "rate" => Some(rate_key(group.rate)),
         _ => Some(*backlog.consumers.get(&group.name)? as i64),
     });
-    let list = Paged::select(cx, found, |group| summary(group, &backlog))?;
+    let mut list = Paged::select(cx, found, |group| summary(group, &backlog))?;
+    mark_denied_topics(cx, &mut list.items).await;
     Ok(GroupList { warnings: groups.warnings.clone(), sort, list })
 }
 
@@ -171,6 +177,22 @@ pub(super) fn summary(group: &Group, backlog: &Backlog) -> GroupSummary {
         consumers: backlog.consumers.get(&group.name).copied(),
         topics: group.topics.keys().filter(|name| !topic::is_retry(name)).cloned().collect(),
         is_denied: backlog.foreign_groups.contains(&group.name),
+        denied_topics: BTreeSet::new(),
+    }
+}
+
+/// In a team's view, finds the other teams' topics among those that are displayed for the team's groups.
+pub(super) async fn mark_denied_topics(cx: &Context, groups: &mut [GroupSummary]) {
+    let own_groups = groups.iter().filter(|group| cx.is_team_view && !group.is_denied);
+    let displayed = own_groups.flat_map(|group| group.topics.iter().take(TOPICS_SHOWN));
+    let displayed = BTreeSet::from_iter(displayed);
+    if displayed.is_empty() {
+        return;
+    }
+    let denied = cx.cluster.denied_topics(&displayed).await;
+    for group in groups {
+        group.denied_topics =
+            group.topics.iter().filter(|name| denied.contains(*name)).cloned().collect();
     }
 }
 

@@ -99,6 +99,8 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     let retrying =
         own_groups().filter(|group| group.lag() <= Some(0) && group.awaiting_retry > Some(0));
     let shown = lagging.iter().copied().chain(retrying).take(GROUPS_SHOWN);
+    let mut lagging_groups = Vec::from_iter(shown.map(|group| groups::summary(group, &backlog)));
+    groups::mark_denied_topics(cx, &mut lagging_groups).await;
     Ok(Overview {
         alerts,
         // The cached lists can be older than the failure of a broker.
@@ -110,7 +112,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
             .then(|| backlog.dead_letters.values().map(|queue| queue.messages).sum()),
         brokers: brokers::summaries(&brokers),
         gateways: gateways::summaries(&brokers),
-        lagging_groups: shown.map(|group| groups::summary(group, &backlog)).collect(),
+        lagging_groups,
         range,
         produced_history: range.clip(cx.history.produced()),
         consumed_history: range.clip(cx.history.consumed()),

@@ -7,16 +7,15 @@ use super::diagnosis::{filter_table, findings};
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, NONE};
-use crate::operations::groups::{GroupDetails, GroupList, GroupSummary, QueueProgress};
+use crate::operations::groups::{
+    GroupDetails, GroupList, GroupSummary, QueueProgress, TOPICS_SHOWN,
+};
 use crate::view::chart::{chart, range_links};
 use crate::view::components::{
     Tone, badge, card, card_with, empty, filter_form, group_link, link_unless, pager, sort_heading,
     table, tile, time, topic_link, warnings, yes_or_no,
 };
 use crate::view::layout::Page;
-
-/// The maximum number of topics that are named for each group in a list.
-const TOPICS_SHOWN: usize = 3;
 
 pub(crate) fn list(cx: &Context, groups: &GroupList) -> Page {
     let GroupList { sort, list, .. } = groups;
@@ -63,7 +62,8 @@ pub(super) fn rows(groups: &[GroupSummary]) -> Markup {
         td {
             @if group.topics.is_empty() { (NONE) }
             @for (number, name) in group.topics.iter().take(TOPICS_SHOWN).enumerate() {
-                @if number > 0 { ", " } (link_unless(group.is_denied, name, topic_link))
+                @let is_denied = group.is_denied || group.denied_topics.contains(name);
+                @if number > 0 { ", " } (link_unless(is_denied, name, topic_link))
             }
             @if group.topics.len() > TOPICS_SHOWN { " +" (group.topics.len() - TOPICS_SHOWN) }
         }

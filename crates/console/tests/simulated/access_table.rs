@@ -284,3 +284,24 @@ fn a_team_sees_only_the_findings_of_its_groups() {
         }
     });
 }
+
+#[test]
+fn the_lists_of_a_team_link_only_to_its_own_topics() {
+    run(784, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        act(&fixture, "/group/create", json!({ "name": "CG" })).await;
+        for topic in [TOPIC, "Payroll"] {
+            act(&fixture, "/topic/create", json!({ "name": topic, "queues": 1 })).await;
+            act(&fixture, "/topic/send", json!({ "topic": topic, "body": "x" })).await;
+            act(&fixture, "/group/reset", json!({ "group": "CG", "topic": topic, "to": "first" }))
+                .await;
+        }
+        fixture.control.sleep(15 * SECOND).await;
+        let team =
+            crate::accounts::log_in(&fixture, "team-admin", "12345678").await.expect("a login");
+        for path in ["/", "/groups"] {
+            let page = fixture.get_with(path, &team).await.body;
+            assert!(page.contains(&format!("/topic?name={TOPIC}")), "{page}");
+            assert!(page.contains(">Payroll<") && !page.contains("/topic?name=Payroll"), "{page}");
+        }
+    });
+}
