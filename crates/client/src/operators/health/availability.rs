@@ -36,12 +36,9 @@ impl Survey {
         }
         findings.extend(self.replicas.iter().filter_map(full_disk));
         findings.extend(self.replicas.iter().filter_map(failing_tier));
-        findings.extend(self.replicas.iter().flat_map(reported));
+        findings.extend(reported_once(&self.replicas));
         findings.extend(uneven_leaders(&self.replicas));
         findings.sort();
-        // A client retries on each replica, so all of them report its failures.
-        findings
-            .dedup_by(|next, first| next.broker == first.broker && next.is_of_same_client(first));
         findings
     }
 }
@@ -224,6 +221,22 @@ fn failing_tier(replica: &Replica) -> Option<Finding> {
     Some(Finding::new(Kind::TierFailing, &replica.broker, replica.label(), cause))
 }
 
+/// Returns the findings that the `replicas` report. A client retries on each replica, so only one report
+/// of its failures is kept for a broker name, preferably the leader's.
+fn reported_once(replicas: &[Replica]) -> Vec<Finding> {
+    let (leaders, followers): (Vec<_>, Vec<_>) =
+        replicas.iter().partition(|replica| replica.is_leader());
+    let mut findings: Vec<Finding> = Vec::new();
+    for finding in leaders.into_iter().chain(followers).flat_map(reported) {
+        let is_same =
+            |kept: &Finding| kept.broker == finding.broker && kept.is_of_same_client(&finding);
+        if !findings.iter().any(is_same) {
+            findings.push(finding);
+        }
+    }
+    findings
+}
+
 /// Returns the findings that a replica reports about itself in its runtime statistics.
 pub(super) fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
     replica.stats.iter().flat_map(|stats| reported_in(stats, &replica.broker, replica.label()))
@@ -314,6 +327,28 @@ mod tests {
         let findings = Survey { replicas, ..Survey::default() }.findings();
         assert_eq!(findings, [Finding::new(Kind::DiskFull, "", "n1", "no space")]);
         assert!(findings[0].kind.is_error());
+    }
+
+    #[test]
+    fn each_mistake_of_a_client_is_reported_once_with_the_count_of_the_leader() {
+        let with_denials = |id: i64, count: &str| {
+            let mut stats = BTreeMap::new();
+            for (index, fix) in ["replace the key", "grant the permission"].into_iter().enumerate()
+            {
+                let fields =
+                    [("kind", "client-denied"), ("name", "shop"), ("detail", count), ("fix", fix)];
+                stats
+                    .extend(fields.map(|(name, value)| {
+                        (format!("finding.{index}.{name}"), value.to_owned())
+                    }));
+            }
+            Replica { stats: Ok(stats), ..voter(id, "a:1", "") }
+        };
+        let replicas = vec![with_denials(1, "10"), with_denials(0, "5000"), with_denials(2, "12")];
+        let findings = Survey { replicas, ..Survey::default() }.findings();
+        let reports =
+            Vec::from_iter(findings.iter().map(|finding| (&*finding.detail, &*finding.fix)));
+        assert_eq!(reports, [("5000", "grant the permission"), ("5000", "replace the key")]);
     }
 
     #[test]
