@@ -69,6 +69,8 @@ struct Streaks {
 pub struct Rejections {
     by_cause: Mutex<BTreeMap<Cause, Streaks>>,
     handshake_log: LogThrottle,
+    /// Limits the lines for stray abandoned handshakes, which must not suppress a warning.
+    abandonment_log: LogThrottle,
 }
 
 impl fmt::Debug for Rejections {
@@ -116,7 +118,7 @@ impl Rejections {
         streak
     }
 
-    /// Counts a failed TLS handshake, and logs at most one every 10 s.
+    /// Counts a failed TLS handshake, and logs at most one warning every 10 s.
     pub fn record_handshake(&self, now: Monotonic, peer: SocketAddr, error: &io::Error) {
         let reason = error.to_string();
         let streak = self.add(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
@@ -128,6 +130,9 @@ impl Rejections {
                 | io::ErrorKind::BrokenPipe
         );
         if is_abandoned && !streak.is_reported(now) {
+            if let Some(suppressed) = self.abandonment_log.admit(now) {
+                tracing::info!(%peer, suppressed, "a client abandoned a TLS handshake: {reason}");
+            }
             return;
         }
         if let Some(suppressed) = self.handshake_log.admit(now) {
@@ -236,6 +241,20 @@ mod tests {
         let later = START + SWEEP_INTERVAL;
         table.record(later, repeated(Cause::Authentication, "bank", ""));
         assert!(table.reports(later, |_, _| true).iter().any(|report| report.name == "bank"));
+    }
+
+    #[test]
+    fn an_abandoned_handshake_is_always_logged_but_is_a_warning_only_if_it_repeats() {
+        let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        for (count, has_warned) in [(1, false), (COUNT_MIN - 1, false), (COUNT_MIN, true)] {
+            let table = Rejections::default();
+            for _ in 0..count {
+                table.record_handshake(START, peer, &io::ErrorKind::UnexpectedEof.into());
+            }
+            let has_logged = |log: &LogThrottle| log.admit(START).is_none();
+            assert!(has_logged(&table.abandonment_log));
+            assert_eq!(has_logged(&table.handshake_log), has_warned);
+        }
     }
 
     #[test]
