@@ -208,6 +208,18 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_is_counted_completely_and_uses_one_line_of_the_limit() {
+        let audit = Audit::default();
+        let change = RemotingCommand::request_without_header(RequestCode::AUTH_CREATE_USER);
+        let changes = vec![change; 2 * CHANGE_LINES_MAX.per_source as usize];
+        let sender = (Some("operator"), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let code = RequestCode::CHANGE_ACCOUNTS;
+        audit.record_changes(Monotonic::default(), sender, code, &changes, ResponseCode::SUCCESS);
+        let events = audit.changes.lock();
+        assert_eq!((events.count, events.lines, events.suppressed), (changes.len() as u64, 1, 0));
+    }
+
+    #[test]
     fn logged_values_are_short_and_have_no_control_characters() {
         assert_eq!(printable("a\n\u{1b}b"), "a\u{fffd}\u{fffd}b");
         assert_eq!(printable(&"x".repeat(10_000)).len(), VALUE_LEN_MAX);
