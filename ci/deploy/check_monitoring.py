@@ -57,6 +57,8 @@ CASES = {
     'hotfire_group_findings{kind="group-throttled"}': ("1 stale", ONE, None),
     'hotfire_group_findings{kind="subscriptions-differ"}': ("1+0x14 stale", "1+0x15 stale", "SubscriptionsDiffer"),
     'hotfire_group_findings{kind="messages-skipped"}': ("stale", "1 stale", "MessagesSkipped"),
+    'hotfire_findings{kind="client-denied"}': ("1+0x6 stale", ONE, "ClientsFailing"),
+    'hotfire_cluster_findings{kind="topic-missing",severity="warning"}': ("1+0x6 0+0x53", ONE, "ClientsFailing"),
     'hotfire_findings{kind="certificate-expiring"}': ("stale", ONE, "CertificateExpiring"),
     'hotfire_cluster_findings{kind="certificate-expiring",severity="warning"}': (ZERO, ONE, "CertificateExpiring"),
     'hotfire_cluster_findings{kind="gateway-silent",severity="warning"}': ("1+0x20 0+0x39", ONE, "CheckWarning"),

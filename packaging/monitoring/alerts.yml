@@ -224,7 +224,7 @@ groups:
           runbook: docs/operate/monitoring.md#hotfirecheckerror
 
       - alert: HotfireCheckWarning
-        expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*"}) > 0
+        expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*|topic-missing|handshakes-failing"}) > 0
           or max by (job, kind) (hotfire_cluster_findings{kind="gateway-silent"}) > 0
         for: 30m
         labels: {severity: warning}
