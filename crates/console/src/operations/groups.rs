@@ -181,7 +181,7 @@ pub(super) fn summary(group: &Group, backlog: &Backlog) -> GroupSummary {
     }
 }
 
-/// In a team's view, finds the other teams' topics among those that are displayed for the team's groups.
+/// Marks the displayed topics that belong to another team. Does nothing outside a team's view.
 pub(super) async fn mark_denied_topics(cx: &Context, groups: &mut [GroupSummary]) {
     let own_groups = groups.iter().filter(|group| cx.is_team_view && !group.is_denied);
     let displayed = own_groups.flat_map(|group| group.topics.iter().take(TOPICS_SHOWN));
