@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::select_ok;
 use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::leader::STALE_FIELD;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::RemotingError;
-use runtime::sync::Mutex;
+use runtime::sync::{Either, Mutex, race};
 use runtime::{Boxed, Clock, Monotonic, Net};
 
 use crate::error::ClientError;
@@ -21,6 +22,10 @@ const PREDEFINED_GROUP: &str = "TOOLS_CONSUMER";
 
 /// The minimum interval between two comparisons of the name servers, which a silent server delays.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The time after which a query also goes to the other name servers. A connection to a lost machine
+/// or site fails only after the timeout of a send.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The client's transport to brokers and name servers.
 pub(crate) struct Transport {
@@ -180,7 +185,9 @@ impl Transport {
         let mut command = command.clone().with_parts_flag();
         command.ext_fields.insert(STALE_FIELD, "true");
         let started = self.clock.monotonic();
-        let (mut address, mut response) = self.request_with_failover(&command).await?;
+        let (Either::Left(result) | Either::Right(result)) =
+            race(self.request_with_failover(&command), self.request_others_later(&command)).await;
+        let (mut address, mut response) = result?;
         if response.ext_fields.get(STALE_FIELD).is_some()
             && self.compare_namesrvs(&address, started).await
             && let Ok(repeated) = self.request_with_failover(&command).await
@@ -217,6 +224,30 @@ impl Transport {
             }
             *compared_at = Some(self.clock.monotonic());
             true
+        })
+    }
+
+    /// Waits for [`SILENCE_MAX`], and then queries the other name servers concurrently. Switches to the
+    /// first that responds, and never completes if none does.
+    fn request_others_later<'a>(
+        &'a self,
+        command: &'a RemotingCommand,
+    ) -> Boxed<'a, Result<(String, RemotingCommand), ClientError>> {
+        Box::pin(async move {
+            self.clock.sleep(SILENCE_MAX).await;
+            let namesrv = self.namesrv();
+            let current = self.in_use.load(Ordering::Relaxed) % namesrv.len().max(1);
+            let mut queries = Vec::new();
+            for (_, address) in namesrv.iter().enumerate().filter(|(index, _)| *index != current) {
+                queries.push(Box::pin(self.request_one_namesrv(address, command)));
+            }
+            if !queries.is_empty()
+                && let Ok(((address, response), _)) = select_ok(queries).await
+            {
+                self.switch_to(address.clone());
+                return Ok((address, response));
+            }
+            std::future::pending().await
         })
     }
 

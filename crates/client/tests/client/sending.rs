@@ -204,6 +204,20 @@ fn fails_over_to_the_next_name_server() {
 }
 
 #[test]
+fn silent_name_servers_do_not_fail_the_first_send() {
+    for alive in 0..4 {
+        let cluster = TestCluster::new(1, 4, 1);
+        cluster.run(async || {
+            let silent = (0..4).filter(|number| *number != alive);
+            let silent = silent.map(|number| cluster.world.node(&format!("namesrv-{number}")));
+            let producer = cluster.producer();
+            sim::fault::partition::split(&cluster.world, &Vec::from_iter(silent));
+            producer.send(message("m")).await.expect("one name server responds");
+        });
+    }
+}
+
+#[test]
 fn a_send_needs_no_name_server_once_the_route_is_known() {
     let cluster = TestCluster::new(1, 1, 1);
     cluster.run(async || {
