@@ -25,6 +25,7 @@ pub mod chaos {
     };
 }
 
+pub use crate::node::metrics::names::STANDBY_METRICS;
 pub use base::config::certificate::CertificateExpiry;
 pub use base::config::limits::Limits;
 pub use base::config::{BrokerConfig, Peers, Role};

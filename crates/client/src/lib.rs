@@ -86,7 +86,7 @@ pub use operators::scaling::{
     ScalingError,
 };
 pub use operators::suggestions::similar_names;
-pub use operators::{copy, definitions, health, lookup, plan, retry_policy};
+pub use operators::{copy, definitions, health, lookup, plan, retry_policy, sites};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, OnMismatch, PopEvent, PopEventKind, PopHistory, PopLag,
     PopLagList, PopStatus, Quota, QuotaKind, RetryCounts, TierReport, UndecidedTransaction,

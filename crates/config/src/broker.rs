@@ -99,6 +99,7 @@ pub fn broker_config(
         transaction_check_interval_ms: settings.number("transactionCheckInterval").max(1),
         transaction_checks_max: settings.number("transactionCheckMax") as u32,
         region: settings.text("regionId"),
+        site: settings.text("siteName"),
         trace_on: settings.flag("traceOn"),
         trace_topic: settings.flag("traceTopicEnable"),
         wait_for_join: settings.flag("waitForJoin"),

@@ -250,6 +250,7 @@ impl Election {
         // A joining member becomes a voter once it has caught up. That step keeps the stored addresses.
         let has_caught_up = |it: &Report| it.term == decision.term && it.is_complete && !it.is_new;
         let joined = reports.iter().find(|(id, it)| members.joins(*id) && has_caught_up(it));
+        let next = next.or_else(|| self.members_after_demotion(decision, members, reports));
         let members = next.or_else(|| joined.map(|(id, _)| decision.members.with_member(*id)))?;
         let transfer_to = decision.leader.filter(|leader| members.contains_key(leader));
         Some(Step::ChangeMembers { members, transfer_to })

@@ -166,6 +166,12 @@ impl Epochs {
         self.0.iter().map(|epoch| epoch.number.saturating_sub(ELECTION)).max().unwrap_or(0)
     }
 
+    /// Like [`Epochs::highest_term`], for the epochs that `other` has too.
+    pub fn highest_term_shared_with(&self, other: &Self) -> u64 {
+        let shared = self.0.iter().filter(|epoch| other.0.contains(epoch));
+        shared.map(|epoch| epoch.number.saturating_sub(ELECTION)).max().unwrap_or(0)
+    }
+
     /// Returns the start offset of the epoch with this number.
     pub fn start_of(&self, number: u64) -> Option<u64> {
         self.0.iter().find(|epoch| epoch.number == number).map(|epoch| epoch.start)

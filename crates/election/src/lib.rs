@@ -40,6 +40,7 @@ mod raft_storage;
 mod receive;
 mod recovery;
 mod restore;
+mod sites;
 pub mod startup;
 mod step;
 mod waiting;

@@ -84,6 +84,11 @@ impl Members {
         self.all.get(&id).is_some_and(|peer| peer.standing == Standing::Member)
     }
 
+    /// Returns the role of member `id`, or `None` if `id` is no member.
+    pub fn standing(&self, id: u64) -> Option<Standing> {
+        self.all.get(&id).map(|peer| peer.standing)
+    }
+
     /// Returns the number of voters.
     pub(crate) fn voters(&self) -> usize {
         self.all.keys().filter(|id| self.votes(**id)).count()
@@ -189,6 +194,15 @@ impl Members {
                 names.join(" and ")
             ),
         }
+    }
+
+    /// Returns the membership with `id` as a learner, or `None` if `id` is a learner or no member.
+    /// Unlike a removal, a demotion may leave fewer than three voters, because a site can have one host.
+    pub(crate) fn with_learner(&self, id: u64) -> Option<BTreeMap<u64, Peer>> {
+        let mut all = self.all.clone();
+        all.get_mut(&id)?.standing = Standing::Learner;
+        let has_addresses = all.values().all(|peer| !peer.address.is_empty());
+        (all != self.all && has_addresses).then_some(all)
     }
 
     /// Returns the membership with `id` promoted to a voter.

@@ -105,6 +105,8 @@ pub(crate) struct Coordinator {
     /// The pending membership changes and their arrival times. The Raft leader applies them one at
     /// a time.
     pub(crate) changes: Vec<(Change, Duration)>,
+    /// The member that should become a learner, and the term in which that request is valid.
+    pub(crate) demotion: Option<(u64, u64)>,
     /// When the current [`Decision`] took effect.
     pub(crate) decided_at: Duration,
     /// When this member was last not the Raft leader.
@@ -157,6 +159,8 @@ pub struct Election {
     pub(crate) isolated_at: Option<Duration>,
     /// The progress of the store's recovery, and when it last changed.
     pub(crate) recovered: (u64, Duration),
+    /// The term of a takeover that a name server has reported, and the time of the last report.
+    pub(crate) listed_takeover: Option<(u64, Duration)>,
 }
 
 impl Election {
@@ -218,6 +222,7 @@ impl Election {
             coordinator: Coordinator::default(),
             isolated_at: None,
             recovered: (0, Duration::ZERO),
+            listed_takeover: None,
         })
     }
 

@@ -28,6 +28,13 @@ pub enum PeerMessage {
     TransferTo(u64),
     /// Asks the Raft leader to change the membership.
     Change(Change),
+    /// Requests that the Raft leader makes a member a learner.
+    Demote {
+        /// The member's id.
+        id: u64,
+        /// The term in which the request is valid, so that a late request cannot undo a later switch.
+        term: u64,
+    },
     /// A message of the Raft protocol.
     #[serde(rename = "vote")]
     Raft(RaftMessage),

@@ -23,6 +23,9 @@ const ENTRIES_KEPT: usize = 64;
 /// others. If the others are in fact alive, anything they commit in the meantime is superseded.
 const ACCEPT_LOSS_JUMP: u64 = 1 << 20;
 
+/// The distance between the takeovers of two neighbouring members that the clock does not order.
+const TAKEOVER_SPACING: u64 = 1_000;
+
 /// A Raft entry as it is stored and sent. Its index follows from its position in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct StoredEntry {
@@ -171,6 +174,17 @@ impl PersistentState {
         self.decision.apply(at, Step::start_term(Some(own)));
         self.is_complete = true;
     }
+
+    /// Advances the result of [`PersistentState::accept_loss`] to the time `wall_ms`. A stopped member
+    /// may have taken over earlier, and must follow when it returns.
+    pub(crate) fn outrank_earlier_takeovers(&mut self, own: u64, wall_ms: u64) {
+        let spacing = own * TAKEOVER_SPACING;
+        let at = (self.last() + spacing).max(wall_ms.saturating_sub(self.decision.skipped));
+        self.term = (self.term + spacing).max(wall_ms);
+        (self.from, self.from_term, self.commit, self.applied) = (at, self.term, at, at);
+        self.decision.members.since = at;
+        self.decision.apply(at, Step::start_term(Some(own)));
+    }
 }
 
 /// Converts an entry of the `raft` crate to its stored form.
@@ -290,6 +304,22 @@ mod tests {
         storage.append(&new_terms(1..=5, 1));
         storage.append(&new_terms(3..=3, 2));
         assert_eq!((storage.last(), storage.term(3).unwrap(), storage.term(2).unwrap()), (3, 2, 1));
+    }
+
+    #[test]
+    fn a_later_takeover_outranks_an_earlier_one_and_no_two_are_equal() {
+        let rank = |own: u64, wall_ms: u64| {
+            let mut storage = PersistentState::load(None, members());
+            storage.accept_loss(own);
+            storage.outrank_earlier_takeovers(own, wall_ms);
+            [storage.term, storage.last(), storage.decision.term]
+        };
+        let now_ms = 1_800_000_000_000;
+        for (lower, higher) in
+            [(rank(3, now_ms), rank(1, now_ms + 9_000)), (rank(1, 0), rank(2, 0))]
+        {
+            assert!(lower.iter().zip(higher).all(|(lower, higher)| *lower < higher));
+        }
     }
 
     #[test]

@@ -27,7 +27,13 @@ impl Election {
                 self.unknown_members.insert(from, (peer.since, peer.address));
                 self.update_links();
             }
-            PeerMessage::TransferTo(_) | PeerMessage::Change(_) | PeerMessage::Handshake(_) => {}
+            PeerMessage::Demote { id, term } if self.is_coordinator() => {
+                self.request_demotion(id, term);
+            }
+            PeerMessage::TransferTo(_)
+            | PeerMessage::Change(_)
+            | PeerMessage::Demote { .. }
+            | PeerMessage::Handshake(_) => {}
             PeerMessage::Recovery(response) => {
                 self.forget_outdated_members(&response);
                 self.responses.insert(from, response);
@@ -94,6 +100,9 @@ impl Election {
         }
         let (own, members) = (self.config.id, &self.raft.store().decision.members);
         let Some(mut message) = message.message(from, own, members) else { return };
+        if self.is_from_replaced_quorum(&message) {
+            return;
+        }
         let log = &self.raft.raft.raft_log;
         if message.msg_type == MessageType::MsgHeartbeat && message.commit > log.last_index() {
             // This member acknowledged entries that it no longer has, so its disk is new or

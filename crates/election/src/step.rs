@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use protocol::replication::Standing;
 use raft::INVALID_ID;
 use raft::eraftpb::{Entry, Message};
 
@@ -10,7 +11,7 @@ use crate::members::Members;
 use crate::node::{Election, Output, Probe, SILENCE_TICKS};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::raft_storage::PersistentState;
-use crate::waiting::waiting_for;
+use crate::waiting::{waiting_for, without_accept_loss};
 
 /// The interval at which a member reports to all peers, in ticks. The Raft leader receives a
 /// changed report on every tick.
@@ -42,6 +43,8 @@ pub enum Input {
     Request(PeerMessage),
     /// The caller has persisted the result of [`Election::state_after_loss`].
     LossAccepted(PersistentState),
+    /// A name server lists the member at this peer address as the leader of this term.
+    LeaderListed(String, u64),
     /// The process is shutting down. The flag is true if the store has flushed its whole log.
     Shutdown(bool),
 }
@@ -98,6 +101,7 @@ impl Election {
             }
             Input::Request(it) if self.is_coordinator() => self.handle_message(self.config.id, it),
             Input::Request(it) => self.outputs.push(Output::Send(self.raft.raft.leader_id, it)),
+            Input::LeaderListed(address, term) => self.observe_listed_leader(&address, term),
             Input::LossAccepted(state) => {
                 self.accept_loss(state);
                 return mem::take(&mut self.outputs);
@@ -122,7 +126,9 @@ impl Election {
 
     fn tick_once(&mut self) {
         self.restore_group();
-        if self.may_vote() && !self.has_just_resigned() {
+        if self.is_replaced() {
+            self.stand_down();
+        } else if self.may_vote() && !self.has_just_resigned() {
             self.raft.tick();
         }
         let raft = &mut self.raft.raft;
@@ -161,11 +167,10 @@ impl Election {
 
     fn waiting_for(&self) -> Option<String> {
         // Members report to each other less often than to the Raft leader.
-        waiting_for(
-            &self.located_decision(),
-            self.reports(2 * SILENCE_TICKS),
-            self.config.is_synced,
-        )
+        let decision = self.located_decision();
+        let cause = waiting_for(&decision, self.reports(2 * SILENCE_TICKS), self.config.is_synced)?;
+        let is_learner = decision.members.standing(self.config.id) == Some(Standing::Learner);
+        Some(if is_learner { without_accept_loss(&cause) } else { cause })
     }
 
     fn handle_disconnect(&mut self, member: u64) {
@@ -182,6 +187,9 @@ impl Election {
     fn campaign_if_leaderless(&mut self) {
         let leader = self.raft.raft.leader_id;
         let is_lost = self.peers.get(&leader).is_some_and(|it| it.is_disconnected);
+        if self.is_replaced() {
+            return;
+        }
         if (leader == INVALID_ID || is_lost) && self.may_vote() {
             self.campaign();
         }
@@ -221,6 +229,18 @@ impl Election {
         }
         storage.accept_loss(self.config.id);
         Ok(storage)
+    }
+
+    /// Like [`Election::state_after_loss`], for a takeover by the members in `site`. They become voters
+    /// once they have caught up, and all other members become learners.
+    pub fn state_after_takeover(&self, site: &[u64]) -> Result<PersistentState, String> {
+        let own = self.config.id;
+        let mut state = self.state_after_loss()?;
+        for (id, peer) in state.decision.members.all.iter_mut().filter(|(id, _)| **id != own) {
+            peer.standing = if site.contains(id) { Standing::Joining } else { Standing::Learner };
+        }
+        state.outrank_earlier_takeovers(own, self.now.wall_ms);
+        Ok(state)
     }
 
     fn accept_loss(&mut self, state: PersistentState) {

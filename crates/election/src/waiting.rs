@@ -56,6 +56,13 @@ pub(crate) fn waiting_for(
     })
 }
 
+/// Replaces the remedy in a result of [`waiting_for`] for a learner. A learner is often at another site,
+/// and cannot distinguish the loss of the voters from the loss of its link.
+pub(crate) fn without_accept_loss(explanation: &str) -> String {
+    let cause = explanation.rsplit_once("; ").map_or(explanation, |(cause, _)| cause);
+    format!("{cause}; check the voters, and this learner's connections to them")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,6 +82,9 @@ mod tests {
         assert!(
             text.starts_with("waiting for n2 (host3:1, unreachable), because n1 may"),
             "{text}"
+        );
+        assert!(
+            text.contains("accept-loss") && !without_accept_loss(&text).contains("accept-loss")
         );
     }
 }

@@ -20,12 +20,16 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between two resolutions of a name server's host name.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The resolution with which the distances of the name servers are compared, in ms.
+const DISTANCE_STEP_MS: u128 = 10;
 
 pub(crate) struct Directory {
     handles: Handles,
     client: Client,
     /// The brokers by name server, or `None` if its last query failed.
     views: Mutex<BTreeMap<String, Option<Listing>>>,
+    /// The shortest query of each name server. A lookup should not depend on the link to another site.
+    round_trips: Mutex<BTreeMap<String, Duration>>,
     /// The broker name of the first port, if the configuration lists no names.
     pub(crate) first_name: OnceLock<String>,
     /// Counts the changes of the lists.
@@ -40,6 +44,7 @@ impl Directory {
             client: Client::new(handles.clone(), None, ClientConfig::default()),
             handles,
             views: Mutex::default(),
+            round_trips: Mutex::default(),
             first_name: OnceLock::new(),
             changes: Watermark::default(),
             failures: Watermark::default(),
@@ -59,6 +64,7 @@ impl Directory {
                 self.views
                     .lock()
                     .retain(|server, _| resolved.contains(server) || !servers.contains(server));
+                self.round_trips.lock().retain(|server, _| !servers.contains(server));
                 servers = resolved;
             }
         }
@@ -76,9 +82,16 @@ impl Directory {
     async fn poll(&self, server: &str) {
         let clock = &self.handles.clock;
         loop {
-            let next = clock.monotonic() + POLL_INTERVAL;
+            let began = clock.monotonic();
+            let next = began + POLL_INTERVAL;
             let failure = self.failures.wait(self.failures.reached() + 1);
             let view = self.fetch(server).await;
+            if view.is_ok() {
+                let time = clock.monotonic().since(began);
+                let mut round_trips = self.round_trips.lock();
+                let shortest = round_trips.entry(server.to_owned()).or_insert(time);
+                *shortest = time.min(*shortest);
+            }
             self.record(server, view);
             clock.sleep(POLL_INTERVAL_MIN).await;
             race(failure, clock.sleep_until(next)).await;
@@ -145,12 +158,15 @@ impl Directory {
         self.client.request(server, request, REQUEST_TIMEOUT).await
     }
 
-    /// Returns the name servers that responded to their last query, with the best routes first.
+    /// Returns the name servers that responded to their last query, with the best routes first, and
+    /// among those the nearest.
     pub(crate) fn reachable(&self) -> Vec<String> {
         let views = self.views.lock();
         let all: Vec<&Listing> = views.values().flatten().collect();
+        let round_trips = self.round_trips.lock();
         let ranked = views.iter().filter_map(|(server, view)| {
-            Some((Reverse(view.as_ref()?.count_leaders(&all)), server))
+            let distance = round_trips.get(server).map(|time| time.as_millis() / DISTANCE_STEP_MS);
+            Some(((Reverse(view.as_ref()?.count_leaders(&all)), distance), server))
         });
         BTreeSet::from_iter(ranked).into_iter().map(|(_, server)| server.clone()).collect()
     }

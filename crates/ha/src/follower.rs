@@ -325,7 +325,9 @@ impl Ha {
     /// Returns true if `leader` may lack acknowledged records that this replica does not know to be
     /// committed, as any master may. A group skips many terms when it is restored or accepts a loss.
     fn may_have_committed_tail(&self, leader: &Epochs) -> bool {
-        let skipped = leader.highest_term().saturating_sub(self.state().epochs.highest_term());
+        // Two members can take over independently, so both logs can have skipped terms.
+        let shared_term = self.state().epochs.highest_term_shared_with(leader);
+        let skipped = leader.highest_term().saturating_sub(shared_term);
         self.election().is_none() || self.detached_at().is_some() || skipped >= SKIPPED_TERMS_MIN
     }
 

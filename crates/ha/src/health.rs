@@ -139,6 +139,11 @@ impl Ha {
         expected.into_values().collect()
     }
 
+    /// Returns the log end that follower `id` has last reported to this leader, if it has connected.
+    pub fn follower_end(&self, id: u64) -> Option<u64> {
+        self.0.replicas.last_end(id.cast_signed())
+    }
+
     /// Returns true if the log has records but no epochs, so that it matches no other replica's log.
     pub fn has_unknown_history(&self) -> bool {
         let has_records = self.0.store.replicated_to() > self.0.store.min_offset().0;

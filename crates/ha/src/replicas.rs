@@ -45,6 +45,8 @@ pub(crate) struct Replicas {
     followers: Mutex<BTreeMap<u64, Follower>>,
     /// The last client address of each follower that has connected in this role, by broker id.
     pub(crate) addresses: Mutex<BTreeMap<i64, String>>,
+    /// The log end of each follower when it last disconnected in this role, by broker id.
+    last_ends: Mutex<BTreeMap<i64, u64>>,
     /// The highest offset that the required number of slaves have acknowledged.
     replicated: AtomicU64,
     mode: Mode,
@@ -64,8 +66,8 @@ struct Leadership {
 
 impl Replicas {
     pub(crate) fn new(store: Store, clock: Clock, config: HaConfig, mode: Mode) -> Self {
-        let (followers, addresses, replicated, leadership) = Default::default();
-        Self { store, clock, config, followers, addresses, replicated, mode, leadership }
+        let (followers, addresses, last_ends, replicated, leadership) = Default::default();
+        Self { store, clock, config, followers, addresses, last_ends, replicated, mode, leadership }
     }
 
     /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
@@ -76,6 +78,7 @@ impl Replicas {
             "a leader started term {term} twice or out of order"
         );
         let since = self.clock.monotonic();
+        self.save_ends();
         self.followers.lock().clear();
         *self.leadership.lock() = Some(Leadership { term, start, since, is_settled: false });
         runtime::sim_assert!(
@@ -165,8 +168,21 @@ impl Replicas {
         self.followers.lock().keys().copied().collect()
     }
 
+    /// Returns the last known log end of follower `id`, even if it is no longer connected.
+    pub(crate) fn last_end(&self, id: i64) -> Option<u64> {
+        self.save_ends();
+        self.last_ends.lock().get(&id).copied()
+    }
+
+    fn save_ends(&self) {
+        let followers = self.followers.lock();
+        let ends = followers.values().map(|follower| (follower.id, follower.appended));
+        self.last_ends.lock().extend(ends);
+    }
+
     /// Removes a disconnected slave.
     pub(crate) fn leave(&self, connection: u64) {
+        self.save_ends();
         self.followers.lock().remove(&connection);
         self.advance_commit_point();
     }

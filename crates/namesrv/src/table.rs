@@ -100,12 +100,18 @@ impl RouteTable {
         self.live.get(address)?.is_member.then(|| address.clone())
     }
 
+    /// Returns the value of [`LISTED_LEADER_FIELD`](protocol::known_brokers::LISTED_LEADER_FIELD).
+    pub(crate) fn listed_leader(&self, broker_name: &str) -> Option<String> {
+        let epoch = self.epochs.get(broker_name)?;
+        Some(format!("{epoch} {}", self.live_master(broker_name)?.ha_server_addr))
+    }
+
     /// Returns true if `broker_name` has a registered master that accepts sends.
     pub(crate) fn has_working_master(&self, broker_name: &str) -> bool {
         self.live_master(broker_name).is_some_and(|live| !live.lacks_quorum)
     }
 
-    /// Returns false for a replica that runs although it is not a member of its group.
+    /// Returns false for a standby, and for a replica that runs although it is not a member of its group.
     pub(crate) fn is_routed(&self, broker_name: &str, id: i64) -> bool {
         id == MASTER_ID || self.members.get(broker_name).is_none_or(|ids| ids.contains(&id))
     }

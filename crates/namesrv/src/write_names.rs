@@ -90,6 +90,17 @@ impl RouteTable {
         Some(route)
     }
 
+    /// Returns true if all registered replicas of `topic` are a standby, as during an outage of the
+    /// link between the sites.
+    pub(crate) fn has_only_standby(&self, topic: &str) -> bool {
+        let names = self.topics.get(topic).into_iter().flat_map(|queues| queues.keys());
+        let mut brokers = names.filter_map(|name| self.brokers.get(name)).peekable();
+        let is_standby = |broker: &BrokerData| {
+            !broker.broker_addrs.keys().any(|id| self.is_routed(&broker.broker_name, *id))
+        };
+        brokers.peek().is_some() && brokers.all(is_standby)
+    }
+
     /// Returns the route of a write name. Permissions are ignored, because a drained broker must
     /// still receive the commits of its pending transactions.
     fn write_name_route(&self, write_name: &str) -> Option<TopicRouteData> {

@@ -82,6 +82,10 @@ pub const DECOMMISSIONED_FIELD: &str = "decommissioned";
 /// The field of a leader's registration with the broker IDs of its group. Routes omit all other IDs.
 pub const MEMBERS_FIELD: &str = "memberIds";
 
+/// The field of the response to a member's registration with the epoch and the peer address of the listed
+/// leader, separated by a space.
+pub const LISTED_LEADER_FIELD: &str = "hotfireLeader";
+
 /// The field of a slave's registration that offers its topics for the routes until a master registers.
 pub const SERVES_ALONE_FIELD: &str = "servesAlone";
 

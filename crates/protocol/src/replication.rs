@@ -11,6 +11,19 @@ pub const ACCEPT_LOSS_FIELD: &str = "acceptLoss";
 /// absent if the broker had no lost tail.
 pub const LOWERED_OFFSETS_FIELD: &str = "loweredOffsets";
 
+/// The field of the CHANGE_MEMBERS request `takeOver` with the comma-separated numbers of a site's members.
+pub const SITE_MEMBERS_FIELD: &str = "siteMembers";
+
+/// The setting and the runtime statistic with the name of a replica's site.
+pub const SITE_NAME: &str = "siteName";
+
+/// A leader's runtime statistic with the committed bytes that its standby lacks. It is absent if unknown.
+pub const STANDBY_LAG_BYTES: &str = "standbyLagBytes";
+
+/// A leader's runtime statistic with the age in ms of the oldest committed record that its standby lacks.
+/// It is absent if unknown.
+pub const STANDBY_LAG_MS: &str = "standbyLagMillis";
+
 /// The prefix of [`Status::trouble`] on an elected leader that has no quorum.
 pub const NO_QUORUM: &str = "no quorum";
 
@@ -98,6 +111,16 @@ pub struct FullStatus {
     pub defect: Option<String>,
     /// The replica's `zoneName`, if it has one.
     pub zone: Option<String>,
+    /// The replica's `siteName`, if its cluster has a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// In a replica group, this member's role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
+    /// In a cluster with a standby, the store time of a recent committed record, in ms since the Unix
+    /// epoch. The replica has every record that was stored earlier.
+    #[serde(default, rename = "lastRecordMs", skip_serializing_if = "Option::is_none")]
+    pub last_record_ms: Option<u64>,
 }
 
 impl Deref for FullStatus {
@@ -110,7 +133,7 @@ impl Deref for FullStatus {
 
 impl From<Status> for FullStatus {
     fn from(status: Status) -> Self {
-        Self { status, defect: None, zone: None }
+        Self { status, defect: None, zone: None, site: None, standing: None, last_record_ms: None }
     }
 }
 

@@ -494,6 +494,27 @@ impl Store {
         Ok(first.and_then(|record| Some(View::parse(&record).ok()?.store_timestamp)))
     }
 
+    /// Returns the store time in ms of the first remaining record at or after `offset`, which must be the
+    /// end of a record. Returns `None` if there is no such visible record.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the read fails or the record is corrupt.
+    pub async fn store_time_after(&self, offset: PhysicalOffset) -> Result<Option<u64>, ReadError> {
+        let offset = offset.max(self.min_offset());
+        let mut record = message_at(&self.0.log, offset).await?;
+        if record.is_none() {
+            // The rest of the segment is padding.
+            let next_segment = (offset.0 + 1).next_multiple_of(self.0.log.config.segment_size);
+            record = message_at(&self.0.log, PhysicalOffset(next_segment)).await?;
+        }
+        Ok(record.and_then(|record| Some(View::parse(&record).ok()?.store_timestamp)))
+    }
+
+    /// Returns the store time in ms of the last dispatched record, if it is known.
+    pub fn last_store_time(&self) -> Option<u64> {
+        Some(self.0.progress.snapshot().store_timestamp).filter(|time_ms| *time_ms > 0)
+    }
+
     /// Makes the cleaner delete expired segments regardless of the hour, starting immediately and
     /// continuing for a few minutes. Returns before anything is deleted.
     pub fn delete_expired(&self) {

@@ -1,10 +1,14 @@
 //! Replication administration: GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010),
 //! CHANGE_MEMBERS (330011) and END_LOST_TAIL (330015).
 
+use std::collections::BTreeSet;
+
 use ha::{Change, Ha};
 use protocol::RemotingCommand;
 use protocol::header::ChangeMembersRequestHeader;
-use protocol::replication::{ACCEPT_LOSS_FIELD, FullStatus, LOWERED_OFFSETS_FIELD};
+use protocol::replication::{
+    ACCEPT_LOSS_FIELD, FullStatus, LOWERED_OFFSETS_FIELD, SITE_MEMBERS_FIELD,
+};
 use serde_json::json;
 
 use crate::base::config::settings;
@@ -16,6 +20,9 @@ use crate::services::cluster::registered_logs;
 use crate::services::consume::lost_tail_lifetime;
 use crate::services::takeover::master;
 
+/// The maximum number of a replica group's members at one site.
+const SITE_MEMBERS_MAX: usize = 16;
+
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
 pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -23,6 +30,9 @@ pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let mut status = FullStatus::from(ha.status());
     status.defect = defect(cx, ha);
     status.zone = settings::zone(&cx.config());
+    status.site = Some(cx.config().site.clone()).filter(|site| !site.is_empty());
+    status.standing = ha.election().and_then(ha::Election::standing);
+    status.last_record_ms = status.site.as_ref().and_then(|_| cx.store.last_store_time());
     let connections = status.replicas.iter().map(|replica| {
         json!({
             "addr": replica.address,
@@ -171,6 +181,18 @@ pub(crate) async fn change_members(cx: &Context, request: &RemotingCommand) -> H
             accept_missing_segments(&cx.store).await?;
             return Ok(success(request).into());
         }
+        ("takeOver", _) => {
+            election
+                .take_over(site_members(request, election.id())?)
+                .await
+                .map_err(Refusal::system)?;
+            accept_missing_segments(&cx.store).await?;
+            return Ok(success(request).into());
+        }
+        ("demote", _) => {
+            election.demote(id).map_err(Refusal::system)?;
+            return Ok(success(request).into());
+        }
         (change @ ("add" | "learn"), Some(address)) if id > 0 && address.contains(':') => {
             Change::Add { id, address, learner: change == "learn" }
         }
@@ -183,6 +205,16 @@ pub(crate) async fn change_members(cx: &Context, request: &RemotingCommand) -> H
     };
     election.change(change).map_err(Refusal::system)?;
     Ok(success(request).into())
+}
+
+/// Returns the members of the site that takes over, which must include the member `own`.
+fn site_members(request: &RemotingCommand, own: u64) -> Result<Vec<u64>, Refusal> {
+    let list = request.ext_fields.get(SITE_MEMBERS_FIELD).unwrap_or_default();
+    let ids: Option<BTreeSet<u64>> = list.split(',').map(|id| id.parse().ok()).collect();
+    let ids = ids.filter(|ids| ids.contains(&own) && ids.len() <= SITE_MEMBERS_MAX);
+    ids.map(Vec::from_iter).ok_or_else(|| {
+        Refusal::system(format!("{SITE_MEMBERS_FIELD} must list the members of this broker's site"))
+    })
 }
 
 fn replication_disabled() -> Refusal {

@@ -16,6 +16,7 @@ use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::handlers::findings::{self, Reader};
 use crate::handlers::tier;
+use crate::services::cluster::standby;
 
 /// The time for which one request may read queues to estimate the sizes of topics.
 const SAMPLING_TIME_MAX: Duration = Duration::from_secs(1);
@@ -72,6 +73,7 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
         ("buildCommit", protocol::build::commit().unwrap_or_default().to_owned()),
         ("logId", cx.role.log_id.clone().unwrap_or_default()),
         ("zoneName", settings::zone(&cx.config()).unwrap_or_default()),
+        (protocol::replication::SITE_NAME, cx.config().site.clone()),
         ("commitLogMinOffset", store.min_offset().to_string()),
         ("commitLogMaxOffset", store.appended().reached().to_string()),
         ("commitLogFlushedOffset", store.flushed().reached().to_string()),
@@ -94,13 +96,14 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
         ("consumerGroups", cx.clients.consumers().group_count().to_string()),
         ("producerGroups", cx.clients.producers().group_count().to_string()),
     ];
+    let standby = standby::statistics(cx).await;
     let levels = cx.state().delays.progress().into_iter().map(|(level, progress)| {
         let queue = store.find_queue(topic::SCHEDULE, delay::queue_id(level));
         let end = queue.map_or(0, |queue| queue.known_end().0);
         (format!("scheduleMessageOffset_{level}"), format!("{progress},{end}"))
     });
     let tier = cx.as_leader().map(|leader| tier::statistics(leader)).unwrap_or_default();
-    let stats = stats.into_iter().chain(traffic(cx)).chain(tier);
+    let stats = stats.into_iter().chain(traffic(cx)).chain(tier).chain(standby);
     let stats = stats.map(|(name, value)| (name.to_owned(), value));
     let mut table: BTreeMap<String, String> = stats.chain(levels).collect();
     let earliest = earliest.map_or("-1".to_owned(), |time| time.to_string());

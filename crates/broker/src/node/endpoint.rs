@@ -95,7 +95,12 @@ impl Host for BrokerHost {
     }
 
     fn name_servers(&self) -> Vec<String> {
-        self.service.context().registrar.servers.addresses()
+        let cx = self.service.context();
+        if cx.config().site.is_empty() {
+            return cx.registrar.servers.addresses();
+        }
+        // The lookup of a missing topic visits every name server, and must not wait for the other site.
+        cx.registrar.servers.responsive().iter().map(|server| server.address.clone()).collect()
     }
 
     fn acl(&self) -> Option<Arc<Authorizer>> {

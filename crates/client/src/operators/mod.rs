@@ -28,5 +28,6 @@ pub(crate) mod reset_preview;
 pub(crate) mod retention;
 pub mod retry_policy;
 pub(crate) mod scaling;
+pub mod sites;
 pub(crate) mod suggestions;
 pub(crate) mod tier;

@@ -77,6 +77,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("maxDelayTime", "40").not_applicable(),
     Key::text("regionId", "DefaultRegion").supported(),
     Key::text("zoneName", "").supported(),
+    Key::text("siteName", "").supported(),
     Key::number("registerBrokerTimeoutMills", "6000").supported(),
     Key::number("shutdownDrainTime", "0").within(0, 3_600_000).supported(),
     Key::flag("waitForJoin", "false").supported(),

@@ -191,6 +191,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("transferMsgByHeap", "Whether pulled messages are copied through the Java heap."),
     ("maxDelayTime", "Unused, also in RocketMQ."),
     ("regionId", "Region name, which producers record in message traces."),
+    (
+        "siteName",
+        "Site of this replica, which `cluster add-standby` sets. With a site, the learners of a replica group are its standby, and no route lists them.",
+    ),
     ("zoneName", "Failure zone of this replica. `cluster check` warns if a quorum shares a zone."),
     ("registerBrokerTimeoutMills", "Timeout, in milliseconds, for registering with a name server."),
     (

@@ -189,7 +189,8 @@ pub(crate) async fn explain(cx: &Context) -> Result<Explanations> {
 
 /// Reads the accounts of each reachable replica.
 async fn read(cx: &Context) -> Result<(Change, Current)> {
-    let survey = survey(cx).await?;
+    let mut survey = survey(cx).await?;
+    survey.remove_stopped_followers();
     let mut current = Current::default();
     current.read_accounts(&cx.cluster.client.admin(), &survey).await;
     let progress = Change::new(&current.missed);

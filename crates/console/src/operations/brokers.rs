@@ -25,6 +25,28 @@ pub(crate) struct BrokerList {
     pub(crate) alerts: Vec<Alert>,
     pub(crate) items: Vec<BrokerSummary>,
     pub(crate) gateways: Vec<GatewaySummary>,
+    pub(crate) standbys: Vec<StandbySummary>,
+}
+
+/// The standby of one broker name. Its lag is what a takeover would lose.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StandbySummary {
+    pub(crate) broker: String,
+    pub(crate) site: Option<String>,
+    pub(crate) lag_ms: Option<u64>,
+    pub(crate) lag_bytes: Option<u64>,
+    /// The members that are down, lag or are not whole.
+    pub(crate) out_of_sync: Vec<String>,
+    pub(crate) is_lagging: bool,
+}
+
+impl From<health::Standby> for StandbySummary {
+    fn from(standby: health::Standby) -> Self {
+        let is_lagging = standby.is_lagging();
+        let health::Standby { broker, site, lag_ms, lag_bytes, out_of_sync, .. } = standby;
+        Self { broker, site, lag_ms, lag_bytes, out_of_sync, is_lagging }
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -59,6 +81,10 @@ pub(crate) struct BrokerSummary {
     pub(crate) version: Option<String>,
     pub(crate) commit: Option<String>,
     pub(crate) zone: Option<String>,
+    /// The replica's `siteName`, if its cluster has a standby.
+    pub(crate) site: Option<String>,
+    /// True for a learner at the standby site.
+    pub(crate) is_standby: bool,
     /// True if no name server responds, so that the replica's current state is unknown.
     #[serde(skip)]
     pub(crate) is_stale: bool,
@@ -136,6 +162,7 @@ pub(crate) async fn list(cx: &Context) -> Result<BrokerList> {
         alerts: cluster_alerts(cx, &brokers, None).await,
         items: summaries(&brokers),
         gateways: gateways::summaries(&brokers),
+        standbys: brokers.survey.standbys().into_iter().map(StandbySummary::from).collect(),
     })
 }
 
@@ -202,6 +229,8 @@ fn summary(brokers: &Brokers, replica: &health::Replica) -> BrokerSummary {
         version: replica.version().map(str::to_owned),
         commit: replica.commit().map(str::to_owned),
         zone: replica.zone().map(str::to_owned),
+        site: replica.site().map(str::to_owned),
+        is_standby: brokers.survey.is_standby(replica),
         produce_rate: broker.and_then(Broker::produce_rate),
         consume_rate: broker.and_then(Broker::consume_rate),
         disk_usage: broker.and_then(|it| it.number("commitLogDiskRatio")),

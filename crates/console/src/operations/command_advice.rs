@@ -20,6 +20,8 @@ const INSTRUCTIONS: &[(&[&str], &str, &str)] = &[
     (&["cluster forget-gateway"], "如果网关已下线，请运行", ""),
     (&["cluster renew"], "由 hotfire 生成的证书可用", " 续期，其中 DIR 是集群目录"),
     (&["cluster replace-host"], "如需更换主机，请运行", ""),
+    (&["cluster switch", "--accept-loss"], "如果活动站点已无法恢复，请先将其关闭，再运行", ""),
+    (&["cluster switch"], "请运行", "，其中 SITE 是应当成为活动站点的站点"),
     (&["dlq delete"], "如果可以放弃这些死信，请运行", ""),
     (&["dlq list"], "可用", " 检查死信"),
     (&["group reset", "--to last"], "如果可以放弃该组的堆积，请运行", ""),

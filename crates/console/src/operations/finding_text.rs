@@ -151,6 +151,13 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
         Kind::HandshakesFailing => {
             t!("TLS handshakes keep failing ({name}).", "TLS 握手持续失败（{name}）。")
         }
+        Kind::StandbyLagging => t!(
+            "The standby site lags or is unreachable ({name}).",
+            "备用站点滞后或无法连接（{name}）。"
+        ),
+        Kind::SwitchIncomplete => {
+            t!("A switch between the sites is incomplete.", "站点切换尚未完成。")
+        }
         Kind::QueueOverloaded => t!(
             "The lag of group {name} is growing in one queue.",
             "消费者组 {name} 的堆积集中在一个队列，且持续增长。"
@@ -329,6 +336,14 @@ fn general_advice(kind: Kind, broker: &str, name: &str) -> Option<ChineseAdvice>
         Kind::HandshakesFailing => advice(
             "客户端未使用 TLS、不信任集群的证书，或缺少有效的客户端证书。",
             "请为客户端配置 TLS 和集群当前的 CA，然后重启客户端。",
+        ),
+        Kind::StandbyLagging => advice(
+            "备用站点没有及时复制日志。此时接管会丢失尚未复制的消息，但活动站点不受影响。",
+            "请恢复两个站点之间的网络，或启动备用站点的节点。",
+        ),
+        Kind::SwitchIncomplete => advice(
+            "两个站点都有投票成员，因此发送可能依赖站点之间的网络。",
+            "请完成切换，或切换回原来的站点。",
         ),
         Kind::QueueOverloaded => advice(
             "该队列的写入速度超过了消费速度，其堆积占该主题的大部分。",

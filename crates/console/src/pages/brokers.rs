@@ -11,7 +11,7 @@ use crate::fields::link;
 use crate::format::{self, NONE};
 use crate::locale::Text;
 use crate::operations::brokers::{
-    BrokerDetails, BrokerList, BrokerSummary, Replication, Role, Tier,
+    BrokerDetails, BrokerList, BrokerSummary, Replication, Role, StandbySummary, Tier,
 };
 use crate::view::alerts::{Details, alerts};
 use crate::view::components::{
@@ -24,9 +24,37 @@ pub(crate) fn list(_: &Context, list: &BrokerList) -> Page {
     let body = html! {
         (alerts(&list.alerts, Details::OfBrokers))
         div .card { (broker_table(&list.items)) }
+        @if !list.standbys.is_empty() {
+            (card(t!("Standby site", "备用站点"), standby_table(&list.standbys)))
+        }
         (gateway_card(&list.gateways))
     };
     Page::new(t!("Brokers", "Broker 节点"), body).with_auto_refresh()
+}
+
+/// Renders the lag of each broker name's standby, which is what a takeover would lose.
+fn standby_table(standbys: &[StandbySummary]) -> Markup {
+    let head = html! {
+        th { "Broker" } th { (t!("Site", "站点")) } th { (t!("Status", "状态")) }
+        th .number { (t!("Lag (s)", "延迟（秒）")) } th .number { (t!("Lag (size)", "延迟（大小）")) }
+    };
+    let rows = html! { @for standby in standbys { tr {
+        td .name { (standby.broker) }
+        td .name { (standby.site.as_deref().unwrap_or(NONE)) }
+        td {
+            @if standby.is_lagging { (badge(Tone::Warning, t!("Lagging", "滞后"))) }
+            @else { (badge(Tone::Good, t!("In sync", "已同步"))) }
+            " " small { (standby.out_of_sync.join(", ")) }
+        }
+        td .number {
+            @match standby.lag_ms {
+                Some(lag_ms) => (format!("{:.2}", lag_ms as f64 / 1_000.0)),
+                None => (t!("Unknown", "未知")),
+            }
+        }
+        td .number { (size(standby.lag_bytes)) }
+    } } };
+    table(head, rows)
 }
 
 /// Renders the broker list. Each master precedes its slaves.
@@ -55,6 +83,7 @@ pub(super) fn broker_table(brokers: &[BrokerSummary]) -> Markup {
                 @if broker.role == Role::Down && broker.member.is_some() {
                     small { (t!("Peer address", "复制地址")) }
                 }
+                @if let Some(site) = &broker.site { " " small .name { (site) } }
                 @if let Some(zone) = &broker.zone { " " small .name { (zone) } }
             }
             @if let Some(cause) = &broker.error { td colspan="4" {
@@ -89,6 +118,7 @@ fn role(broker: &BrokerSummary) -> Markup {
         }
         (Role::Leader, _) => badge(leading, t!("Leader", "领导者")),
         (Role::Slave, _) => badge(Tone::Neutral, t!("Slave", "从节点")),
+        (Role::Follower, _) if broker.is_standby => badge(Tone::Neutral, t!("Standby", "备用")),
         (Role::Follower, Some("learner")) => badge(Tone::Neutral, t!("Learner", "学习者")),
         (Role::Follower, Some("joining")) => badge(Tone::Warning, t!("Joining", "加入中")),
         (Role::Follower, _) => badge(Tone::Neutral, t!("Follower", "跟随者")),

@@ -11,7 +11,7 @@ use runtime::{Disk, Monotonic};
 use store::checked_file::Checked;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::handle::{Election, Event, Shared};
+use super::handle::{Election, Event, REPLACED, Shared};
 use crate::local_files::LocalFiles;
 
 /// The backoff before a failed write of the election file is retried.
@@ -78,24 +78,29 @@ impl Driver {
                     self.handle.state().may_lack_tail = !self.core.has_complete_quorum();
                     self.step(Input::BeginLeading).await.map(|term| _ = done.send(term))
                 }
-                Event::AcceptLoss(done) if !done.is_closed() => match self.persist_loss().await {
-                    Ok(input) => self.step(input).await.map(|_| _ = done.send(Ok(()))),
-                    Err(cause) => {
-                        let _ = done.send(Err(cause));
-                        continue;
+                Event::AcceptLoss(site, done) if !done.is_closed() => {
+                    match self.persist_loss(site).await {
+                        Ok(input) => self.step(input).await.map(|_| _ = done.send(Ok(()))),
+                        Err(cause) => {
+                            let _ = done.send(Err(cause));
+                            continue;
+                        }
                     }
-                },
+                }
                 Event::Incomplete(done) => {
                     self.step(Input::Incomplete).await.map(|_| _ = done.send(()))
                 }
                 // The caller has stopped waiting.
-                Event::BeginLeading(_) | Event::AcceptLoss(_) => continue,
+                Event::BeginLeading(_) | Event::AcceptLoss(..) => continue,
             };
         }
     }
 
-    async fn persist_loss(&self) -> Result<Input, String> {
-        let state = self.core.state_after_loss()?;
+    async fn persist_loss(&self, site: Option<Vec<u64>>) -> Result<Input, String> {
+        let state = match site {
+            Some(site) => self.core.state_after_takeover(&site)?,
+            None => self.core.state_after_loss()?,
+        };
         self.persist(&state, false).await.map_err(|error| error.to_string())?;
         Ok(Input::LossAccepted(state))
     }
@@ -155,6 +160,14 @@ impl Driver {
         let mut state = handle.state();
         state.is_complete = self.core.is_complete();
         state.permitted_leaders = self.core.permitted_leaders();
+        let is_replaced = self.core.is_replaced();
+        let was_replaced = std::mem::replace(&mut state.is_replaced, is_replaced);
+        drop(state);
+        if is_replaced && !was_replaced {
+            tracing::warn!("{REPLACED}");
+            runtime::sometimes!("ha: a member learned that its quorum was replaced");
+            handle.notify();
+        }
         Ok(leader_term)
     }
 

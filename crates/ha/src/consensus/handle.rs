@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use election::epochs::Epochs;
 use election::identity::Provenance;
 use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage, Voter};
-use protocol::replication::Member;
+use protocol::replication::{Member, Standing};
 use runtime::sync::{Mutex, Stop, Watermark, race};
 use runtime::{Boxed, Monotonic, Stream, Task};
 use store::RecoveryWatch;
@@ -21,6 +22,10 @@ use crate::replica_state::ReplicaStateError;
 /// A request fails after this many failed writes of the election file, so that a full disk does not
 /// block a role change or a shutdown.
 const FAILED_WRITES_MAX: u64 = 3;
+
+/// The reason why a member of a replaced quorum does not serve.
+pub(super) const REPLACED: &str =
+    "another member has taken over the group; this member resumes once it reaches the new leader";
 
 /// A handle to the running election. Clones share the same election.
 #[derive(Clone)]
@@ -42,7 +47,8 @@ pub(crate) trait Candidate: Send + Sync {
 pub(super) enum Event {
     Input(Input),
     BeginLeading(oneshot::Sender<Option<u64>>),
-    AcceptLoss(oneshot::Sender<Result<(), String>>),
+    /// Accepts the loss of the quorum. A takeover also names the members of its site.
+    AcceptLoss(Option<Vec<u64>>, oneshot::Sender<Result<(), String>>),
     Incomplete(oneshot::Sender<()>),
     Close(bool, oneshot::Sender<()>),
 }
@@ -110,6 +116,8 @@ pub(super) struct State {
     pub(super) permitted_leaders: Option<Vec<u64>>,
     /// The last term in which the broker reported a state without a defect.
     pub(super) reported_intact_in: u64,
+    /// See [`election::Election::is_replaced`].
+    pub(super) is_replaced: bool,
 }
 
 impl Election {
@@ -146,6 +154,11 @@ impl Election {
     /// Returns true if member `id` is a voter.
     pub fn votes(&self, id: u64) -> bool {
         self.state().decision.members.votes(id)
+    }
+
+    /// Returns this member's role, or `None` if it has been removed.
+    pub fn standing(&self) -> Option<Standing> {
+        self.state().decision.members.standing(self.id())
     }
 
     /// Returns true if `id` is a member of the replica group, in any role.
@@ -187,8 +200,14 @@ impl Election {
     /// Returns the reason why the peers reject this member, if too few accept it to form a quorum.
     pub fn refusal(&self) -> Option<String> {
         let state = self.state();
-        let is_refused = state.decision.members.is_outvoted(state.refusals.len());
-        state.refusals.values().next().filter(|_| is_refused).cloned()
+        if state.is_replaced {
+            return Some(REPLACED.to_owned());
+        }
+        // The learners of a misconfigured standby must not depose the leader.
+        let members = &state.decision.members;
+        let mut refusals = state.refusals.iter().filter(|(id, _)| members.votes(**id));
+        let is_refused = members.is_outvoted(refusals.clone().count());
+        refusals.next().filter(|_| is_refused).map(|(_, cause)| cause.clone())
     }
 
     /// Returns the evidence of the origin of this member's store.
@@ -352,11 +371,48 @@ impl Election {
     /// # Errors
     /// Returns a message for the operator if a quorum is available or this member's disk is new.
     pub async fn accept_loss(&self) -> Result<(), String> {
+        self.continue_alone(None).await
+    }
+
+    /// Like [`Election::accept_loss`], but only the members in `site` become voters again. All other
+    /// members become learners.
+    ///
+    /// # Errors
+    /// See [`Election::accept_loss`].
+    pub async fn take_over(&self, site: Vec<u64>) -> Result<(), String> {
+        self.continue_alone(Some(site)).await
+    }
+
+    async fn continue_alone(&self, site: Option<Vec<u64>>) -> Result<(), String> {
         if let Some(cause) = self.describe_foreign_peer() {
             return Err(cause);
         }
-        let response = self.request(Event::AcceptLoss).await.map_err(|error| error.to_string())?;
-        response.ok_or("the broker is shutting down")?
+        let response = self.request(|done| Event::AcceptLoss(site, done)).await;
+        response.map_err(|error| error.to_string())?.ok_or("the broker is shutting down")?
+    }
+
+    /// Requests that member `id` becomes a learner. The request expires with the current term.
+    ///
+    /// # Errors
+    /// Returns a message for the operator unless this member leads, and `id` is another member.
+    pub fn demote(&self, id: u64) -> Result<(), String> {
+        let (term, leader) = self.leader();
+        if leader.is_none_or(|(leader, _)| leader != self.id()) {
+            return Err("only the leader can demote a member".to_owned());
+        }
+        if id == self.id() || !self.knows(id) {
+            return Err(format!("n{} is not a follower of this leader", id.saturating_sub(1)));
+        }
+        self.send(Input::Request(PeerMessage::Demote { id, term }));
+        Ok(())
+    }
+
+    /// Reports that a name server lists the member at the peer `address` as the leader in `epoch`. A
+    /// member whose site has been taken over then stops serving.
+    pub fn observe_listed_leader(&self, address: &str, epoch: u64) {
+        if let Some(term) = epoch.checked_sub(Epochs::of_term(0)) {
+            self.send(Input::LeaderListed(address.to_owned(), term));
+        }
     }
 
     /// Requests a leadership transfer to `member`. The transfer succeeds only if the member's log

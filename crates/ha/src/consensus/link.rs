@@ -186,7 +186,8 @@ impl Election {
             return false;
         }
         state.restored_peers.insert(id);
-        state.restored_peers.len() < state.decision.members.quorum()
+        let members = &state.decision.members;
+        state.restored_peers.iter().filter(|id| members.votes(**id)).count() < members.quorum()
     }
 
     /// Returns the reason for rejecting the address of peer `id`, if any.

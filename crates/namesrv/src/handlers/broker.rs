@@ -24,7 +24,7 @@ use crate::table::MASTER_ID;
 const VERSION_OF_REGISTER_BODY: i32 = 37;
 
 /// The maximum number of unreachable members that are recorded for one broker name.
-const SILENT_IDS_MAX: usize = 8;
+const SILENT_IDS_MAX: usize = 32;
 
 /// Handles REGISTER_BROKER (103).
 pub(crate) fn register(
@@ -69,9 +69,18 @@ pub(crate) fn register(
         .map(|_| registration.topics.clone());
     let mut table = state.table();
     let registered = table.register(registration, state.clock.monotonic());
+    // A member of a site that was taken over may reach only a name server of the new site.
+    let listed_leader = table.listed_leader(&header.broker_name).filter(|_| write_names.is_some());
+    let with_leader = |mut response: RemotingCommand| {
+        if let Some(leader) = &listed_leader {
+            response.ext_fields.insert(known_brokers::LISTED_LEADER_FIELD, leader.clone());
+        }
+        response
+    };
     if let Some(leader) = registered.led_by {
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
-        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
+        let rejection = RemotingCommand::response_to(request, ResponseCode::SYSTEM_ERROR);
+        return Ok(with_leader(rejection.with_remark(remark)));
     }
     table.record_mode(&address, write_names.is_some(), log.as_ref());
     if let Some(live) = table.live.get_mut(&address) {
@@ -132,10 +141,10 @@ pub(crate) fn register(
         tracing::warn!("{remark}");
         response = response.with_remark(remark);
     }
-    let mut response = response.with_header(&RegisterBrokerResponseHeader {
+    let mut response = with_leader(response.with_header(&RegisterBrokerResponseHeader {
         ha_server_addr: registered.ha_server_addr,
         master_addr: registered.master_addr,
-    });
+    }));
     if replaced_log.is_some() {
         let kind = if is_known_log { known_brokers::RETURNED_LOG } else { "new" };
         response.ext_fields.insert(known_brokers::REPLACED_LOG_FIELD, kind);

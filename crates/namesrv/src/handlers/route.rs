@@ -35,6 +35,13 @@ pub(crate) fn route(
     let header: GetRouteInfoRequestHeader = request.header()?;
     let is_for_tool = state.tools.has_sent(connection.id(), &header);
     let topic = header.topic;
+    if state.table().has_only_standby(&topic) {
+        // A client keeps its last route after an error, and may still reach the active site.
+        let remark = format!(
+            "no voter that serves {topic} is registered; use a name server of the active site"
+        );
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
+    }
     let order_conf = order_message_enable(state).then(|| {
         let kv = state.kv.current();
         kv.get(ORDER_TOPIC_CONFIG, &topic).map(str::to_owned)

@@ -182,7 +182,7 @@ command_header! {
 command_header! {
     /// Adds a replica to a replica group, removes a replica, or accepts the loss of the majority.
     ChangeMembersRequestHeader {
-        /// The operation: `add`, `learn`, `remove` or `acceptLoss`.
+        /// The operation: `add`, `learn`, `demote`, `remove`, `acceptLoss` or `takeOver`.
         change: String = "change",
         /// The replica's number, starting at 1.
         member: i64 = "member" or 0,

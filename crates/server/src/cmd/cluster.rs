@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
-use hotfire_client::health::{Guarantee, Kind, Replica, format_metrics};
+use hotfire_client::health::{Guarantee, Kind, Replica, Standby, format_metrics};
 use serde_json::json;
 use text::grouped;
 
@@ -11,7 +11,7 @@ use super::cluster_findings;
 use super::cluster_gateways::{self, ForgetGatewayArgs};
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
-use super::setup::{extend, hosts, init, renew, rotate};
+use super::setup::{extend, hosts, init, renew, rotate, standby, switch};
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
@@ -53,6 +53,10 @@ enum ClusterCommand {
     Generate(extend::GenerateArgs),
     /// Write the directories of another replica group, which adds write and storage capacity
     AddGroup(extend::AddGroupArgs),
+    /// Write the directories of a second site, wait for its nodes, and let them replicate as the standby
+    AddStandby(standby::AddStandbyArgs),
+    /// Move the cluster to its other site, or take over from a lost site with --accept-loss
+    Switch(switch::SwitchArgs),
     /// Write the directory of a new gateway, and let the brokers trust that gateway
     AddGateway(extend::AddGatewayArgs),
     /// Add a name or address, such as a load balancer's, to every certificate
@@ -74,7 +78,7 @@ struct ClusterCheckArgs {
     /// Print one JSON object per finding
     #[arg(long)]
     json: bool,
-    /// Also print one JSON object with the guarantee of each broker name
+    /// Also print one JSON object with the guarantee of each broker name, and one with its standby's lag
     #[arg(long, requires = "json")]
     guarantees: bool,
 }
@@ -92,6 +96,8 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
         Some(ClusterCommand::Renew(args)) => return renew::run(&args).await,
         Some(ClusterCommand::Generate(args)) => return extend::generate(&args),
         Some(ClusterCommand::AddGroup(args)) => return extend::add_group(&args).await,
+        Some(ClusterCommand::AddStandby(args)) => return standby::add(&args).await,
+        Some(ClusterCommand::Switch(args)) => return switch::run(&args).await,
         Some(ClusterCommand::AddGateway(args)) => return extend::add_gateway(&args),
         Some(ClusterCommand::AddAlias(args)) => return extend::add_alias(&args),
         Some(ClusterCommand::RotateCa(args)) => return rotate::ca(args).await,
@@ -222,6 +228,13 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
             output::status(&format!("{}: {}", guarantee.broker, guarantee.describe()));
         }
     }
+    for standby in survey.standbys() {
+        if args.guarantees {
+            output::write(standby_line(&standby).as_bytes())?;
+        } else if !args.json && !args.prometheus {
+            output::status(&format!("{}: {}", standby.broker, standby.describe()));
+        }
+    }
     output::write(text.as_bytes())?;
     match findings.iter().filter(|it| it.kind.is_error()).count() {
         0 => Ok(String::new()),
@@ -239,6 +252,20 @@ fn guarantee_line(guarantee: &Guarantee) -> String {
         "survivesPowerLoss": guarantee.survives_power_loss,
         "survivesDiskLoss": guarantee.survives_disk_loss,
         "detail": guarantee.describe(),
+    });
+    format!("{object}\n")
+}
+
+fn standby_line(standby: &Standby) -> String {
+    let object = json!({
+        "severity": "info",
+        "kind": "standby",
+        "broker": standby.broker,
+        "site": standby.site,
+        "lagBytes": standby.lag_bytes,
+        "lagMs": standby.lag_ms,
+        "outOfSync": standby.out_of_sync,
+        "detail": standby.describe(),
     });
     format!("{object}\n")
 }

@@ -322,60 +322,95 @@ pub(crate) async fn voters(tool: &Tool, broker: &str) -> Result<Vec<(u64, String
     Ok(voting.map(|(number, row)| (number, row.address)).collect())
 }
 
-/// Adds a replica unless it is a member, and waits until it votes. An existing member with this
-/// number must have the address `address` or `replaced`.
-pub(crate) async fn add_voter(
+/// Returns the number and the peer address of each member, and true if a member has a site. The address
+/// of a member that no peer reports is empty.
+pub(crate) async fn all_members(
     tool: &Tool,
     broker: &str,
-    number: u64,
-    address: &str,
-    replaced: Option<&str>,
-    within: Duration,
-) -> Result<(), Failure> {
-    let standing = |rows: &BTreeMap<u64, Row>| {
-        let leader = coordinator(rows).filter(|status| status.leads)?;
-        // A member's list omits the member itself.
-        if leader.number == Some(number) {
-            return Some((rows.get(&number)?.address.clone(), Standing::Member));
-        }
-        let member = leader.members.iter().find(|member| member.id == number)?;
-        Some((member.address.clone(), member.standing?))
-    };
+) -> Result<(Vec<(u64, String)>, bool), Failure> {
+    let (_, rows) = members(tool, broker).await?;
+    let has_site = rows.values().any(|row| row.status.as_ref().is_some_and(|it| it.site.is_some()));
+    let listed = rows.into_iter().filter(|(_, row)| row.standing.is_some());
+    Ok((listed.map(|(number, row)| (number, row.address)).collect(), has_site))
+}
+
+/// A node that enters a replica group.
+pub(crate) struct NewMember<'a> {
+    pub(crate) number: u64,
+    /// The peer address.
+    pub(crate) address: &'a str,
+    /// The peer address of the host that had this number.
+    pub(crate) replaced: Option<&'a str>,
+    pub(crate) is_learner: bool,
+}
+
+/// Returns the peer address and the role of member `number`, according to the leader.
+fn listing_of(rows: &BTreeMap<u64, Row>, number: u64) -> Option<(String, Standing)> {
+    let leader = coordinator(rows).filter(|status| status.leads)?;
+    // A member's list omits the member itself.
+    if leader.number == Some(number) {
+        return Some((rows.get(&number)?.address.clone(), Standing::Member));
+    }
+    let member = leader.members.iter().find(|member| member.id == number)?;
+    Some((member.address.clone(), member.standing?))
+}
+
+/// Waits until the replica group has a leader. Returns false on timeout.
+pub(crate) async fn await_leader(tool: &Tool, broker: &str, within: Duration) -> bool {
     let has_leader =
         |rows: &BTreeMap<u64, Row>| coordinator(rows).is_some_and(|status| status.leads);
-    wait_until(tool, broker, has_leader, CHANGE_TIMEOUT).await;
+    wait_until(tool, broker, has_leader, within).await
+}
+
+/// Adds a replica unless it is a member. An existing member with its number must have its address, or
+/// the replaced address.
+pub(crate) async fn add_member(
+    tool: &Tool,
+    broker: &str,
+    member: &NewMember<'_>,
+) -> Result<(), Failure> {
+    let NewMember { number, address, replaced, is_learner } = *member;
+    await_leader(tool, broker, CHANGE_TIMEOUT).await;
     let (_, rows) = members(tool, broker).await?;
-    if !has_leader(&rows) {
+    if !coordinator(&rows).is_some_and(|status| status.leads) {
         return Err(Failure::new(format!("{broker} has no leader")));
     }
-    match standing(&rows) {
-        Some((current, _)) if current == address => {}
+    match listing_of(&rows, number) {
+        Some((current, _)) if current == address => Ok(()),
         Some((current, _)) if Some(current.as_str()) != replaced => {
-            return Err(Failure::new(format!(
-                "{} is already the member at {current}",
-                name(number)
-            ))
-            .remedy(
-                "complete the command that added that host, or list the host in cluster.json",
-            ));
+            Err(Failure::new(format!("{} is already the member at {current}", name(number)))
+                .remedy(
+                    "complete the command that added that host, or list the host in cluster.json",
+                ))
         }
         _ => {
-            let add = MemberChange::Add { number, address: address.to_owned(), learner: false };
+            let add =
+                MemberChange::Add { number, address: address.to_owned(), learner: is_learner };
             let is_added = |rows: &BTreeMap<u64, Row>| {
-                standing(rows).is_some_and(|(current, _)| current == address)
+                listing_of(rows, number).is_some_and(|(current, _)| current == address)
             };
-            change(tool, broker, add, is_added).await?;
+            change(tool, broker, add, is_added).await
         }
     }
+}
+
+/// Waits until a new member has caught up, and votes unless it is a learner.
+pub(crate) async fn await_member(
+    tool: &Tool,
+    broker: &str,
+    member: &NewMember<'_>,
+    within: Duration,
+) -> Result<(), Failure> {
     // A member that has lost its disk is still listed as a voter, so it must confirm that it is whole.
-    let votes = |rows: &BTreeMap<u64, Row>| {
-        let own = rows.get(&number).and_then(|row| row.status.as_ref());
-        matches!(standing(rows), Some((_, Standing::Member)))
+    let has_caught_up = |rows: &BTreeMap<u64, Row>| {
+        let own = rows.get(&member.number).and_then(|row| row.status.as_ref());
+        let listing = listing_of(rows, member.number);
+        listing.is_some_and(|(_, standing)| member.is_learner || standing == Standing::Member)
             && own.is_some_and(|status| status.defect.is_none() && status.trouble.is_none())
     };
-    match wait_until(tool, broker, votes, within).await {
+    match wait_until(tool, broker, has_caught_up, within).await {
         true => Ok(()),
-        false => Err(Failure::new(format!("{} has not caught up yet", name(number)))),
+        false => Err(Failure::new(format!("{} has not caught up yet", name(member.number)))),
     }
 }
 
@@ -447,10 +482,16 @@ async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<Reco
             args.name
         )));
     }
-    let wanted = reachable.clone().filter(|(number, _)| args.member.is_none_or(|it| it == *number));
+    let is_standby =
+        |status: &FullStatus| status.site.is_some() && status.standing == Some(Standing::Learner);
+    let wanted = reachable
+        .clone()
+        .filter(|(number, status)| args.member.map_or(!is_standby(status), |it| it == *number));
     let longest = wanted.max_by_key(|(_, it)| (it.epoch, it.end, it.defect.is_none()));
     let (member, status) = longest.ok_or_else(|| match args.member {
         Some(number) => Failure::new(format!("{} is not reachable", name(number))),
+        None if reachable.clone().next().is_some() => Failure::new("only the standby is reachable")
+            .remedy("take over with `hotfire cluster switch DIR SITE --accept-loss`"),
         None => Failure::new("no replica is reachable"),
     })?;
     if let Some(defect) = &status.defect {

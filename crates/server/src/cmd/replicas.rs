@@ -134,7 +134,7 @@ pub(super) fn is_serving((member, status): &ReplicaStatus) -> bool {
 }
 
 /// Returns the name of a member in `dLegerPeers`, such as `n0`.
-pub(super) fn name(number: u64) -> String {
+pub(crate) fn name(number: u64) -> String {
     format!("n{}", number.saturating_sub(1))
 }
 
@@ -180,8 +180,9 @@ pub(super) fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
     for status in all {
         let Some(number) = status.number else { continue };
         let row = rows.entry(number).or_default();
-        // Only a replica's peers report its standing.
+        // In older versions, only a replica's peers report its standing.
         row.is_known |= statuses().count() == 1;
+        row.standing = row.standing.or(status.standing);
         (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
     }
     rows
@@ -290,6 +291,7 @@ fn describe(broker: &str, own: &[ReplicaStatus], status: Option<&FullStatus>) ->
         "address": null,
         "clientAddress": status.map(|it| &it.address),
         "zone": status.and_then(|it| it.zone.as_ref()),
+        "site": status.and_then(|it| it.site.as_ref()),
         "software": null,
         "role": role,
         "hasQuorum": status.and_then(|status| status.has_quorum()),
@@ -316,6 +318,7 @@ const COLUMNS: &[(&str, &str)] = &[
     ("MEMBER", "member"),
     ("ADDRESS", "clientAddress"),
     ("PEER ADDRESS", "address"),
+    ("SITE", "site"),
     ("ZONE", "zone"),
     ("SOFTWARE", "software"),
     ("ROLE", "role"),

@@ -139,7 +139,7 @@ async fn delete_history(
 
 /// Prints a warning if the bucket has a longer log than the replica at `address`, which is about to
 /// lead. Returns the end of the backup, if it is known.
-pub(super) async fn warn_of_longer_backup(tool: &Tool, address: &str) -> Option<u64> {
+pub(crate) async fn warn_of_longer_backup(tool: &Tool, address: &str) -> Option<u64> {
     let report = match tool.client.admin().backup_end(address).await {
         Ok(report) => report,
         Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => {

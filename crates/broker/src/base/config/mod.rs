@@ -124,6 +124,8 @@ pub struct BrokerConfig {
     pub transaction_checks_max: u32,
     /// `regionId`: returned as `MSG_REGION` in every send response.
     pub region: String,
+    /// `siteName`: the replica's site, or empty. With a site, the learners of its group are a standby.
+    pub site: String,
     /// `traceOn`: returned as `TRACE_ON` in every send response.
     pub trace_on: bool,
     /// `traceTopicEnable`: whether the message trace topic is created at startup.
@@ -365,6 +367,7 @@ impl BrokerConfig {
             transaction_check_interval_ms: 60_000,
             transaction_checks_max: 15,
             region: "DefaultRegion".to_owned(),
+            site: String::new(),
             trace_on: true,
             trace_topic: false,
             wait_for_join: false,

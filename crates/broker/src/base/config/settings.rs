@@ -61,6 +61,7 @@ const SETTINGS: &[Setting] = settings![
     "regionId" region,
     "rejectTransactionMessage" reject_transactions,
     "shortPollingTimeMills" short_polling_ms,
+    "siteName" site,
     "storeReplyMessageEnable" store_replies,
     "syncFlushTimeout" sync_flush_timeout_ms,
     "traceOn" trace_on,

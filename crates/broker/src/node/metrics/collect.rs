@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use message::topic::{self, DLQ_PREFIX, RETRY_PREFIX};
 use protocol::body::BrokerStatsData;
+use protocol::replication::{STANDBY_LAG_BYTES, STANDBY_LAG_MS};
 use web::monitoring::TextBody;
 
 use crate::base::counters::send_times::{SEND_TIMES, Sample};
@@ -16,6 +17,7 @@ use crate::handlers::ha_admin::defect;
 use crate::handlers::runtime_info::{dispatch_behind, runtime_stats};
 use crate::node::metrics::page::{Page, flag, node_labels};
 use crate::node::metrics::{consumers, names, tier, timers, traffic};
+use crate::services::cluster::standby;
 use crate::services::consume::commit;
 
 /// Renders all metrics. `without_exporter` omits those of rocketmq-exporter, whose names and labels
@@ -86,6 +88,12 @@ async fn runtime(cx: &Context, page: &mut Page) {
         ("zone", stat("zoneName")),
     ];
     page.put("hotfire_build_info", &[node_labels(cx), build].concat(), 1.0);
+    if let Some(bytes) = word(&stats, STANDBY_LAG_BYTES, 0) {
+        page.put("hotfire_standby_lag_bytes", &node_labels(cx), bytes);
+    }
+    if let Some(age_ms) = word(&stats, STANDBY_LAG_MS, 0) {
+        page.put("hotfire_standby_lag_seconds", &node_labels(cx), age_ms / 1_000.0);
+    }
     for (name, key, index) in names::RUNTIME {
         // A slave's counts of stored messages are those that it has replicated.
         let is_repeated = !cx.is_leader() && key.to_lowercase().contains("put");
@@ -237,7 +245,7 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     let Some(ha) = &cx.ha else { return };
     let cluster = ("cluster", cx.cluster.as_str());
     let name = ("broker", cx.name.as_str());
-    let (status, own) = (ha.status(), node_labels(cx));
+    let (mut status, own) = (ha.status(), node_labels(cx));
     // A leader without a quorum may already have been replaced.
     let leads = status.leads && ha.lacks_majority().is_none();
     page.put("hotfire_leader", &own, f64::from(u8::from(leads)));
@@ -247,6 +255,14 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     page.put("hotfire_state_digest_mismatches_total", &own, cx.machine.digest_mismatches() as f64);
     let log_start = cx.store.log_start().unwrap_or(cx.store.min_offset().0);
     page.put("hotfire_log_start_offset", &own, log_start as f64);
+    // The standby has its own metrics, so that its outage raises only one alert.
+    let standby = standby::members(cx);
+    if status.leads && !standby.is_empty() {
+        let lagging = standby.iter().filter(|id| !status.is_in_sync(id.cast_signed())).count();
+        page.put("hotfire_standby_replicas_out_of_sync", &own, lagging as f64);
+    }
+    status.members.retain(|member| !standby.contains(&member.id));
+    status.replicas.retain(|replica| !standby.contains(&replica.id.cast_unsigned()));
     for address in ha.disconnected_followers(&status) {
         page.put("hotfire_replica_in_sync", &[cluster, ("brokerIP", &address), name], 0.0);
     }

@@ -58,7 +58,20 @@ pub(super) const RUNTIME: &[(&str, &str, usize)] = &[
     ("rocketmq_brokeruntime_gettransfered_tps600", "getTransferedTps", 2),
 ];
 
-/// The help strings of all metrics except those in [`SEND_TIMES`].
+/// The names and help strings of the gauges that only a leader with a standby exports.
+pub const STANDBY_METRICS: &[(&str, &str)] = &[
+    (
+        "hotfire_standby_lag_bytes",
+        "Committed bytes that the standby site lacks. Absent if the standby has not connected to this leader.",
+    ),
+    (
+        "hotfire_standby_lag_seconds",
+        "Age of the oldest committed record that the standby site lacks. Absent if unknown.",
+    ),
+    ("hotfire_standby_replicas_out_of_sync", "Replicas of the standby site that lag or are down."),
+];
+
+/// The help strings of all other metrics, except those in [`SEND_TIMES`].
 const HELP: &[(&str, &str)] = &[
     (
         "hotfire_acl_denials_total",
@@ -426,6 +439,6 @@ pub(super) fn help(name: &str) -> String {
             to => format!("Sends in the last minute that took {from} to {to} ms."),
         };
     }
-    let found = HELP.iter().find(|(known, _)| *known == name);
+    let found = HELP.iter().chain(STANDBY_METRICS).find(|(known, _)| *known == name);
     found.map_or_else(String::new, |(_, help)| (*help).to_owned())
 }

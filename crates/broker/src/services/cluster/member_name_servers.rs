@@ -25,8 +25,8 @@ fn derive(replica: &Replica) -> Option<Vec<String>> {
 
     let mut current = BTreeMap::from([(peers.own, configured(&peers.own)?)]);
     for member in election.members() {
-        // A learner is usually a plain broker without a name server.
-        let is_learner = member.standing == Some(Standing::Learner);
+        // A learner that is not a standby is usually a plain broker without a name server.
+        let is_learner = member.standing == Some(Standing::Learner) && config.site.is_empty();
         let is_confirmed = !is_learner && election.has_connected(&member);
         let entry = namesrv_list::beside(&member.address, port)
             .filter(|entry| is_confirmed || listed.contains(entry))
@@ -39,5 +39,11 @@ fn derive(replica: &Replica) -> Option<Vec<String>> {
     let start = listed.iter().position(|entry| own_group.contains(entry)).unwrap_or(0);
     let (before, rest) = listed.split_at(start);
     let after = rest.iter().filter(|entry| !own_group.contains(entry));
-    Some(before.iter().chain(current.values()).chain(after).cloned().collect())
+    let mut entries = Vec::from_iter(before.iter().chain(current.values()).chain(after).cloned());
+    if !config.site.is_empty() {
+        // The list begins with the node's own site, which serves its lookups.
+        entries
+            .sort_by_key(|entry| listed.iter().position(|own| own == entry).unwrap_or(usize::MAX));
+    }
+    Some(entries)
 }

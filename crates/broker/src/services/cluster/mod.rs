@@ -12,6 +12,7 @@ pub(crate) mod namesrv_auth;
 mod probe;
 pub(crate) mod registered_logs;
 pub(crate) mod registration;
+pub(crate) mod standby;
 
 use crate::base::BrokerConfig;
 

@@ -47,6 +47,15 @@ impl NameServers {
         self.servers.lock().iter().map(|server| server.address.clone()).collect()
     }
 
+    /// Returns the [responsive](NameServer::is_responsive) name servers, or all if none is responsive.
+    pub(crate) fn responsive(&self) -> Vec<Arc<NameServer>> {
+        let mut servers = self.current();
+        if servers.iter().any(|server| server.is_responsive()) {
+            servers.retain(|server| server.is_responsive());
+        }
+        servers
+    }
+
     /// Replaces the name servers. A server that remains in the list keeps its state.
     pub(crate) fn replace(&self, addresses: &[String]) {
         let mut servers = self.servers.lock();

@@ -19,7 +19,8 @@ use protocol::header::{
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
 use protocol::known_brokers::{
-    CATCHING_UP_FIELD, KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD, UNUSED_LOG_FIELD,
+    CATCHING_UP_FIELD, KnownLog, LISTED_LEADER_FIELD, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD,
+    UNUSED_LOG_FIELD,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, RemotingError};
@@ -30,7 +31,7 @@ use crate::base::BrokerConfig;
 use crate::log::deref_to_replica;
 use crate::services::cluster::log_reports::LogReports;
 use crate::services::cluster::name_servers::{NameServer, NameServers};
-use crate::services::cluster::{addresses, namesrv_auth};
+use crate::services::cluster::{addresses, namesrv_auth, standby};
 use crate::services::metadata::Tables;
 
 /// The initial backoff after a failed registration. After a rejection, it doubles up to the registration
@@ -225,10 +226,12 @@ async fn unreachable_replicas_changed(service: &Registrar, reported: &str) -> St
     std::future::pending().await
 }
 
-/// On an elected leader, returns the comma-separated broker IDs of all members.
+/// On an elected leader, returns the comma-separated broker IDs of all members except the standby.
 fn member_ids(service: &Registrar) -> Option<String> {
     let election = service.ha.as_ref()?.election().filter(|_| service.is_leader())?;
     let ids = election.members().into_iter().map(|member| member.id).chain([election.id()]);
+    let standby = standby::members(service);
+    let ids = ids.filter(|id| !standby.contains(id));
     Some(Vec::from_iter(ids.map(|id| id.to_string())).join(","))
 }
 
@@ -473,6 +476,7 @@ async fn send_parts(
         {
             ha.yield_to_epoch(later.epoch, later.free_id).await;
         }
+        report_listed_leader(service, &reply);
         let reply = require_success(reply)?;
         service.log_reports.record(&reply, service.clock.monotonic());
         if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
@@ -490,6 +494,17 @@ async fn send_parts(
         merges_topics = reply.ext_fields.get("mergesTopics") == Some("true");
     }
     Ok(merges_topics)
+}
+
+/// Passes the leader that a name server lists to the election, if the group has a standby.
+fn report_listed_leader(service: &Registrar, reply: &RemotingCommand) {
+    let listed = reply.ext_fields.get(LISTED_LEADER_FIELD).and_then(|text| text.split_once(' '));
+    if let Some((epoch, address)) = listed.filter(|_| !service.config().site.is_empty())
+        && let Ok(epoch) = epoch.parse()
+        && let Some(election) = service.ha.as_ref().and_then(ha::Ha::election)
+    {
+        election.observe_listed_leader(address, epoch);
+    }
 }
 
 /// Returns the connection to `server`, after authenticating it if the cluster has a secret.
@@ -701,7 +716,15 @@ const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Waits, up to a timeout, until the current topics are registered with every name server.
 pub(crate) async fn wait_until_registered(service: &Registrar) {
     let changes = service.machine.topics_changed.reached();
-    let all = service.servers.wait_for_topics(changes);
+    let all = async {
+        if service.config().site.is_empty() {
+            return service.servers.wait_for_topics(changes).await;
+        }
+        // The active site must not wait for an unreachable standby.
+        for server in service.servers.responsive() {
+            let _ = server.topics_version.wait(changes).await;
+        }
+    };
     let in_time = service.clock.timeout(REGISTRATION_WAIT_MAX, all).await;
     if in_time.is_err() {
         tracing::warn!(

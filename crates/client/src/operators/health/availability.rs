@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use protocol::replication::Standing;
 
 use super::finding::{Finding, Kind};
-use super::incidents::host_of;
 use super::known::KnownBroker;
-use super::survey::{Replica, Survey};
+use super::survey::{Replica, Survey, host_of};
 
 /// The time without election messages after which the link between two running members is blocked.
 const PEER_SILENCE_MAX_MS: u64 = 5_000;
@@ -22,12 +21,18 @@ impl Survey {
         for broker in self.known.brokers.values() {
             let replicas = self.replicas_of(&broker.name);
             let leader = replicas.iter().copied().find(|it| it.is_leader());
-            findings.extend(missing(broker, leader).map(|it| with_promotion(it, &replicas)));
+            let missing = missing(broker, leader).map(|it| with_promotion(it, &replicas));
+            findings.extend(missing.map(|finding| match self.takeover_fix(&broker.name) {
+                Some(fix) => Finding { fix, ..finding },
+                None => finding,
+            }));
             findings.extend(replicas.iter().filter_map(|replica| {
                 deposed(broker, replica, &replicas)
                     .or_else(|| out_of_sync(replica, leader, &replicas))
             }));
-            findings.extend(blocked_peers(&replicas));
+            let mut linked = replicas.clone();
+            linked.retain(|replica| !self.is_lagging_standby(replica));
+            findings.extend(blocked_peers(&linked));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
         for address in &self.known.unreachable_namesrvs {
@@ -38,6 +43,8 @@ impl Survey {
         findings.extend(self.replicas.iter().filter_map(failing_tier));
         findings.extend(reported_once(&self.replicas));
         findings.extend(uneven_leaders(&self.replicas));
+        findings.retain(|finding| !self.is_explained_by_standby(finding));
+        findings.extend(self.site_findings());
         findings.sort();
         findings
     }
@@ -140,6 +147,12 @@ fn out_of_sync(
         return Some(Finding { fix, ..finding("the replica is not a member of the group") });
     }
     let error = status.trouble.as_deref().filter(|_| replica.role() != "leader");
+    // A partitioned member proposes `accept-loss`, because it cannot know that the others have a leader.
+    if error.is_some_and(|cause| cause.contains("accept-loss"))
+        && leader.and_then(Replica::has_quorum) == Some(true)
+    {
+        return Some(finding("the replica cannot reach its leader, which has a quorum"));
+    }
     if let Some(cause) = error.or(status.defect.as_deref()) {
         return Some(finding(cause));
     }

@@ -167,7 +167,10 @@ impl Admin {
 
     /// Returns a boxed future, so that the callers' crates do not compile it again.
     fn compare_boxed<'a>(&'a self, survey: &'a Survey) -> Boxed<'a, Report> {
-        let running = Vec::from_iter(survey.replicas.iter().filter(|replica| !replica.is_down()));
+        let mut running =
+            Vec::from_iter(survey.replicas.iter().filter(|replica| !replica.is_down()));
+        // A standby without its link has outdated definitions, and has its own finding.
+        running.retain(|replica| !survey.is_lagging_standby(replica));
         let mut reads = Vec::new();
         for &replica in &running {
             let tables = match (replica.is_leader(), replica.runs_rocketmq()) {

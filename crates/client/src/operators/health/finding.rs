@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 pub struct Finding {
     /// The type of the problem.
     pub kind: Kind,
-    /// The broker name. It is empty if the problem concerns only a name server or a gateway.
+    /// The broker name. It is empty if the problem concerns only a name server, a gateway or a site.
     pub broker: String,
     /// The affected broker, replica, gateway, account, topic, group, setting, zone or host.
     pub name: String,
@@ -128,6 +128,10 @@ pub enum Kind {
     HandshakesFailing,
     /// One queue has most of a group's lag in its topic, and that lag is growing.
     QueueOverloaded,
+    /// The standby site lags or is unreachable, so a takeover would lose more.
+    StandbyLagging,
+    /// Both sites have voters, because a switch is running or was interrupted.
+    SwitchIncomplete,
 }
 
 impl Kind {
@@ -193,6 +197,8 @@ impl Kind {
         Self::SendsFailing,
         Self::HandshakesFailing,
         Self::QueueOverloaded,
+        Self::StandbyLagging,
+        Self::SwitchIncomplete,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -251,6 +257,8 @@ impl Kind {
             Self::SendsFailing => "sends-failing",
             Self::HandshakesFailing => "handshakes-failing",
             Self::QueueOverloaded => "queue-overloaded",
+            Self::StandbyLagging => "standby-lagging",
+            Self::SwitchIncomplete => "switch-incomplete",
         }
     }
 
@@ -309,6 +317,16 @@ impl Finding {
             && self.fix.contains("hotfire store restore")
     }
 
+    /// Returns the address of the name server that the caller or a replica fails to reach. A replica's
+    /// finding ends with that address.
+    pub(super) fn namesrv(&self) -> Option<&str> {
+        match self.kind {
+            Kind::NamesrvUnreachable if self.broker.is_empty() => Some(&self.name),
+            Kind::NamesrvUnreachable => self.detail.rsplit(' ').next(),
+            _ => None,
+        }
+    }
+
     /// Returns true if both findings report one mistake of an application.
     pub(super) fn is_of_same_client(&self, other: &Self) -> bool {
         self.kind.is_mistake_of_client()
@@ -358,6 +376,13 @@ impl Finding {
             Kind::GatewayLacksBroker => {
                 format!("list the gateway's current names and then {broker} in gatewayBrokerNames or --brokers, \
                      and restart the gateway")
+            }
+            Kind::StandbyLagging => {
+                "restore the link to the standby or start its nodes, and see `hotfire replica status`; \
+                 the active site is not affected".to_owned()
+            }
+            Kind::SwitchIncomplete => {
+                "run `hotfire cluster switch DIR SITE` with the site that should be active".to_owned()
             }
             // Brokers report the other kinds together with their fix.
             _ => format!("see the log of {broker}"),

@@ -120,6 +120,7 @@ impl Gateway {
         ] {
             let mut replicas = survey.replicas_of(broker);
             replicas.retain(|replica| !replica.is_down() && addresses.contains(&replica.address));
+            replicas.retain(|replica| !survey.is_lagging_standby(replica));
             let names: Vec<String> = replicas
                 .iter()
                 .map(|replica| format!("the {} {}", replica.role(), replica.address))

@@ -1,7 +1,7 @@
 //! Attaches the findings that are only symptoms to the finding that explains them. Performs no I/O.
 
 use super::finding::{Finding, Kind};
-use super::survey::{Replica, Survey};
+use super::survey::{Replica, Survey, host_of};
 
 /// A finding that needs a remedy, and the findings that the same remedy ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,9 +71,9 @@ impl Survey {
                 is_same_broker && cause.name == other.name && self.is_lag(other)
             }
             Kind::ReplicaOutOfSync => self.dead_host(cause).is_some_and(|host| {
-                self.dead_host(other) == Some(host) || namesrv_of(other).map(host_of) == Some(host)
+                self.dead_host(other) == Some(host) || other.namesrv().map(host_of) == Some(host)
             }),
-            Kind::NamesrvUnreachable => namesrv_of(other) == Some(&cause.name),
+            Kind::NamesrvUnreachable => other.namesrv() == Some(&cause.name),
             _ => cause.is_of_same_client(other),
         }
     }
@@ -123,20 +123,6 @@ fn depth(finding: &Finding) -> u8 {
         kind if kind.is_mistake_of_client() => 2,
         _ => NO_CAUSE,
     }
-}
-
-/// Returns the address of the name server that the caller or a replica fails to reach. A replica's
-/// finding ends with that address.
-fn namesrv_of(finding: &Finding) -> Option<&str> {
-    match finding.kind {
-        Kind::NamesrvUnreachable if finding.broker.is_empty() => Some(&finding.name),
-        Kind::NamesrvUnreachable => finding.detail.rsplit(' ').next(),
-        _ => None,
-    }
-}
-
-pub(super) fn host_of(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
 #[cfg(test)]

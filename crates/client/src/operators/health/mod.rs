@@ -22,6 +22,7 @@ mod metrics;
 mod rejections;
 mod report;
 mod settings;
+mod standby;
 mod survey;
 mod user_names;
 
@@ -34,6 +35,7 @@ pub use members::Guarantee;
 pub use metrics::{METRICS, format_metrics};
 pub use protocol::body::{FilterUse, GatewayReport, GroupDiagnosis, GroupFinding};
 pub use report::Report;
+pub use standby::Standby;
 pub use survey::{Replica, Survey};
 pub(crate) use user_names::{is_adjustable_topic, is_read_only, is_reserved_topic, is_trace_topic};
 pub use user_names::{is_user_group, is_user_topic};

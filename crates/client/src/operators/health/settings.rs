@@ -22,6 +22,7 @@ const PER_MACHINE: &[&[&str]] = &[
         "dLegerGroup",
         "dLegerPeers",
         "regionId",
+        "siteName",
         "zoneName",
     ],
     // Addresses.

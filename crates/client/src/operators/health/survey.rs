@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join, join_all};
 use protocol::ResponseCode;
-use protocol::replication::{FullStatus, Standing};
+use protocol::replication::{FullStatus, SITE_NAME, Standing};
 use protocol::route::GATEWAY_REJECTION;
 use remoting::RemotingError;
 
@@ -121,6 +121,11 @@ impl Replica {
         self.stat("zoneName")
     }
 
+    /// Returns the replica's `siteName`, if its cluster has a standby.
+    pub fn site(&self) -> Option<&str> {
+        self.stat(SITE_NAME)
+    }
+
     pub(crate) fn missed(&self, error: impl Into<Arc<ClientError>>) -> Missed {
         Missed {
             broker: self.broker.clone(),
@@ -167,10 +172,11 @@ impl Survey {
     }
 
     /// Removes and returns the stopped followers of replica groups, which a change of an account does
-    /// not need. Unlike a slave, a restarted member serves no client before it has caught up.
+    /// not need. Unlike a slave, a restarted member serves no client before it has caught up. A standby
+    /// that does not replicate counts as stopped.
     pub fn remove_stopped_followers(&mut self) -> Vec<Replica> {
         let is_stopped_follower = |replica: &Replica| {
-            replica.is_down()
+            (replica.is_down() || self.is_lagging_standby(replica))
                 && replica.member.is_some()
                 && self.replicates_changes(&replica.broker)
         };
@@ -234,6 +240,7 @@ impl Admin {
         };
         let member = status.as_ref().and_then(|it| it.number).map(member_name);
         let standing = (member.is_some() && id == MASTER_ID).then_some(Standing::Member);
+        let standing = standing.or_else(|| status.as_ref()?.standing);
         let (id, stats) = (Some(id), stats.map_err(Arc::new));
         Replica { member, id, standing, stats, status, ..Replica::unregistered(broker, address) }
     }
@@ -261,6 +268,10 @@ fn add_members(broker: &KnownBroker, status: &FullStatus, replicas: &mut Vec<Rep
         }
         _ => replicas.extend(absent),
     }
+}
+
+pub(super) fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
 fn member_name(number: u64) -> String {

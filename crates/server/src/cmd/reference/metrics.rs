@@ -88,7 +88,14 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Returns the page.
 pub(super) async fn page() -> Result<String, Failure> {
-    let metrics = collect().await?;
+    let mut metrics = collect().await?;
+    // The pair has no standby, whose metrics have the labels of the leader's other gauges.
+    let labels = metrics.get("hotfire_leader").map(|it| it.labels.clone()).unwrap_or_default();
+    for &(name, help) in broker::STANDBY_METRICS {
+        let metric =
+            Metric { help: help.to_owned(), kind: "gauge".to_owned(), labels: labels.clone() };
+        metrics.insert(name.to_owned(), metric);
+    }
     let mut text = INTRODUCTION.to_owned();
     for title in ["hotfire metrics", "RocketMQ 5 metrics", "rocketmq-exporter metrics"] {
         let rows = metrics.iter().filter(|(name, metric)| section(name, metric) == title);

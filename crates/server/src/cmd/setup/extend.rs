@@ -1,5 +1,7 @@
 //! `hotfire cluster generate`, `add-group`, `add-gateway` and `add-alias`.
 
+use std::time::Duration;
+
 use clap::Args;
 
 use super::directory::ClusterDirectory;
@@ -8,8 +10,10 @@ use super::host::Host;
 use super::layout::{self, GATEWAY_PORT};
 use super::plan::{Planner, Purpose};
 use super::report::Report;
-use super::unlisted;
-use crate::cmd::common::contexts::Contexts;
+use super::standby::{self, NewStandby};
+use super::{admission, unlisted};
+use crate::cmd::common::contexts::{self, Contexts};
+use crate::cmd::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::{escape, output};
 
@@ -32,8 +36,15 @@ pub(crate) struct AddGroupArgs {
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<Host>,
     /// Continue without verifying at the name servers that the new broker name is unused
-    #[arg(long)]
+    #[arg(long, conflicts_with = "standby")]
     offline: bool,
+    /// Give the group these one, three or five hosts at the standby site, and wait until they replicate.
+    /// Required in a cluster with a standby
+    #[arg(long, value_name = "HOST", num_args = 1..)]
+    standby: Vec<Host>,
+    /// With --standby, wait this long for the nodes to start, and again for each to catch up
+    #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = text::duration)]
+    timeout: Duration,
 }
 
 /// Arguments of `cluster add-gateway`.
@@ -91,14 +102,34 @@ pub(crate) async fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
     let options = &args.options;
     let group = layout::new_group(&args.hosts)?;
     let mut cluster = ClusterDirectory::open(&options.directory)?;
+    let sites = sites_of_new_group(&cluster, &args.standby).await?;
     let first = cluster.layout.first_broker().to_owned();
     let groups = &mut cluster.layout.groups;
     let mut ports = layout::broker_names().zip(GATEWAY_PORT..).filter(|(name, _)| *name > first);
-    let repeated = ports.clone().find(|(name, _)| groups.get(name) == Some(&group));
+    // A repeated command finds the standby hosts after the others.
+    let is_same = |listed: &layout::Group| {
+        listed.iter().take(group.len()).eq(&group)
+            && (sites.is_some() || listed.len() == group.len())
+    };
+    let repeated = ports.clone().find(|(name, _)| groups.get(name).is_some_and(is_same));
     let (name, port) = repeated
         .or_else(|| ports.find(|(name, _)| !groups.contains_key(name)))
         .ok_or_else(|| Failure::new("all names up to broker-z are in use").usage_error())?;
-    if groups.insert(name.clone(), group).is_none() {
+    let is_new = !groups.contains_key(&name);
+    groups.entry(name.clone()).or_insert(group);
+    // The first files omit the standby, because a new group makes every listed member a voter.
+    let mut with_standby = None;
+    if let Some((active, standby)) = &sites {
+        args.hosts
+            .iter()
+            .filter(|_| is_new)
+            .for_each(|host| cluster.layout.sites.assign(host, active));
+        let mut layout = cluster.layout.clone();
+        let nodes = standby::list_hosts(&mut layout, &name, standby, &args.standby)?;
+        layout.check()?;
+        with_standby = Some((standby, layout, nodes));
+    }
+    if is_new {
         cluster.layout.check()?;
         unlisted::require_unused_name(&cluster, &name, args.offline).await?;
     }
@@ -108,14 +139,60 @@ pub(crate) async fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
     if contexts.contexts.contains_key(context) && contexts.current.as_ref() != Some(context) {
         join = format!("{join} --context {}", escape::shell_word(context));
     }
+    let mut remaining = Report::default();
     generator::run(&mut cluster, Purpose::Change, options.validity, |cluster, mut report| {
         if !cluster.layout.gateways.is_empty() {
             report.notes.push(format!("Open port {port} of the gateways, which serves {name}."));
         }
+        report.broker = Some(name.clone());
+        if with_standby.is_none() {
+            report.next = Some(join);
+            return report.print(options.json);
+        }
+        report.instructions().iter().for_each(|line| output::status(line));
+        report.changes.retain(|change| change.role != "node" || !args.hosts.contains(&change.host));
         report.next = Some(join);
-        report.broker = Some(name);
-        report.print(options.json)
-    })
+        remaining = report;
+        Ok(())
+    })?;
+    let Some((site, layout, nodes)) = with_standby else { return Ok(()) };
+    // The second run continues from the files that the first run has written.
+    drop(cluster);
+    let mut cluster = ClusterDirectory::open(&options.directory)?;
+    let namesrv = layout.namesrv();
+    cluster.layout = layout;
+    let standby = NewStandby { site, nodes, timeout: args.timeout, earlier: remaining };
+    standby.admit(&mut cluster, namesrv, options).await
+}
+
+/// Returns the active site and the standby site, or `None` in a cluster without a standby.
+async fn sites_of_new_group(
+    cluster: &ClusterDirectory,
+    standby_hosts: &[Host],
+) -> Result<Option<(String, String)>, Failure> {
+    let layout = &cluster.layout;
+    match (layout.sites.has_standby(), standby_hosts.is_empty()) {
+        (false, true) => return Ok(None),
+        (false, false) => {
+            return Err(Failure::new("the cluster has no standby")
+                .remedy("omit --standby, or run `hotfire cluster add-standby` first")
+                .usage_error());
+        }
+        (true, true) => {
+            return Err(Failure::new("the new group needs hosts at the standby site too")
+                .remedy("list them after --standby")
+                .usage_error());
+        }
+        (true, false) => {
+            standby::require_site_size(standby_hosts.len(), &["the new group".to_owned()])?
+        }
+    }
+    contexts::select_with_tls(cluster.prepare_context()?)?;
+    let tool = Tool::start(Some(layout.namesrv()))?;
+    let active = admission::active_site(&tool, layout, layout.first_broker()).await;
+    tool.client.shutdown().await;
+    let active = active?;
+    Ok(layout.sites.other(&active).map(|standby| (active.clone(), standby.to_owned())))
 }
 
 /// Adds a gateway, and lets the brokers trust its source address.

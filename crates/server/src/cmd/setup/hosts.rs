@@ -1,32 +1,25 @@
-//! `hotfire cluster add-host` and `replace-host`: prepare a node, and make it a voter.
+//! `hotfire cluster add-host` and `replace-host`: prepare a node, and make it a member.
 //!
 //! The layout is saved last, so an interrupted command can be repeated, and a mistyped host
 //! changes neither the layout nor the replica group.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use protocol::settings::CHANGED_AT_RUNTIME;
 use serde_json::json;
 
 use super::authority::Validity;
 use super::directory::ClusterDirectory;
 use super::host::Host;
-use super::layout::{BROKER_PORT, Layout, Member, NAMESRV_PORT, PEER_PORT, Server};
-use super::plan::{Planner, Purpose};
-use super::{files, generator, probe};
+use super::layout::{Member, NAMESRV_PORT, PEER_PORT, Server};
+use super::plan::Purpose;
+use super::{admission, generator, probe, sites};
 use crate::cmd::common::contexts;
 use crate::cmd::common::tool::Tool;
-use crate::cmd::replica::{self, add_voter};
+use crate::cmd::replica::{self, NewMember};
 use crate::failure::Failure;
 use crate::term::output;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often the new name server list is submitted. A new member rejects it for a moment.
-const UPDATE_ATTEMPTS: u32 = 40;
 
 /// Arguments of `cluster add-host`.
 #[derive(Debug, Args)]
@@ -40,6 +33,9 @@ pub(crate) struct AddHostArgs {
     /// broker-a]
     #[arg(long, value_name = "NAME")]
     broker: Option<String>,
+    /// Add the host to this site of a cluster with a standby [default: the active site]
+    #[arg(long, value_name = "NAME", value_parser = sites::name)]
+    site: Option<String>,
 }
 
 /// Arguments of `cluster replace-host`.
@@ -76,6 +72,8 @@ struct Join {
     member: Member,
     host: Host,
     replaced: Option<Host>,
+    /// The host's site, or `None` for the active site and in a cluster without a standby.
+    site: Option<String>,
 }
 
 /// Adds a host under the next member number.
@@ -89,8 +87,20 @@ pub(crate) async fn add(args: AddHostArgs) -> Result<(), Failure> {
     let broker = args.broker.unwrap_or_else(|| cluster.layout.first_broker().to_owned());
     let nodes = cluster.layout.group_mut(&broker)?;
     let number = nodes.last_key_value().map_or(0, |(last, _)| last + 1);
+    let listed_site = listed.as_ref().and_then(|_| cluster.layout.sites.of(&args.host));
+    if let Some(listed) = listed_site
+        && args.site.as_ref().is_some_and(|site| site != listed)
+    {
+        return Err(Failure::new(format!("cluster.json lists {} at {listed}", args.host))
+            .remedy("omit --site, or correct the sites in cluster.json")
+            .usage_error());
+    }
+    let site = listed_site.map(str::to_owned).or(args.site);
+    if let Some(site) = &site {
+        admission::require_site(&cluster.layout, site)?;
+    }
     let member = listed.unwrap_or(Member { broker, number });
-    Join { options: args.options, member, host: args.host, replaced: None }.run(cluster).await
+    Join { options: args.options, member, host: args.host, replaced: None, site }.run(cluster).await
 }
 
 /// Gives the member number of a stopped host to a new machine, which can have the same address.
@@ -104,8 +114,11 @@ pub(crate) async fn replace(args: ReplaceHostArgs) -> Result<(), Failure> {
             .because(format!("its members are {}", peers.join(" and ")))
             .usage_error());
     };
+    // An interrupted command may have listed the new host already.
+    let listed = if cluster.layout.member(&args.old).is_some() { &args.old } else { &args.new };
+    let site = cluster.layout.sites.of(listed).map(str::to_owned);
     let replaced = (args.old != args.new).then_some(args.old);
-    Join { options: args.options, member, host: args.new, replaced }.run(cluster).await
+    Join { options: args.options, member, host: args.new, replaced, site }.run(cluster).await
 }
 
 impl Join {
@@ -119,18 +132,25 @@ impl Join {
         }
         let nodes = cluster.layout.group_mut(broker)?;
         let previous = nodes.insert(*number, host.clone());
-        let voters = nodes.len();
+        if let Some(site) = &self.site {
+            self.replaced.iter().for_each(|old| cluster.layout.sites.remove(old));
+            cluster.layout.sites.assign(host, site);
+        }
         cluster.layout.check()?;
         contexts::select_with_tls(cluster.prepare_context()?)?;
         // The new host's name server has no routes yet.
         let others = cluster.layout.nodes.values().filter(|other| *other != host);
         let namesrv = Vec::from_iter(others.map(|other| other.with_port(NAMESRV_PORT))).join(";");
         let tool = Tool::start(Some(namesrv))?;
-        let result = self.admit(&tool, &cluster).await;
+        let result = self.admit_at_site(&tool, &mut cluster).await;
         tool.client.shutdown().await;
-        result.map_err(|failure| {
+        let is_standby = result.map_err(|failure| {
             failure.or_remedy("see `hotfire cluster check`, and repeat this command to continue")
         })?;
+        let sites = &cluster.layout.sites;
+        let at_site =
+            cluster.layout.group(broker).filter(|(_, other)| sites.of(other) == sites.of(host));
+        let voters = at_site.count();
         if previous.is_none() && voters.is_multiple_of(2) {
             output::warn(&format!(
                 "{voters} voters survive no more failures than {}; add another host",
@@ -149,144 +169,64 @@ impl Join {
                 "namesrv": namesrv,
                 "changes": report.changes,
             });
+            let role = if is_standby { "standby" } else { "voter" };
             let text = if broker == cluster.layout.first_broker() {
-                format!("{host} is the voter n{number}; the name servers are now {namesrv}")
+                format!("{host} is the {role} n{number}; the name servers are now {namesrv}")
             } else {
-                format!("{host} is the voter n{number} of {broker}")
+                format!("{host} is the {role} n{number} of {broker}")
             };
             output::write(output::result_line(options.json, &object, &text).as_bytes()).map(drop)
         })
     }
 
-    async fn admit(&self, tool: &Tool, cluster: &ClusterDirectory) -> Result<(), Failure> {
+    /// Assigns the host to its site, and admits it. Returns true if the host is a standby.
+    async fn admit_at_site(
+        &self,
+        tool: &Tool,
+        cluster: &mut ClusterDirectory,
+    ) -> Result<bool, Failure> {
+        let mut is_standby = false;
+        if cluster.layout.sites.has_standby() {
+            let active = admission::active_site(tool, &cluster.layout, &self.member.broker).await?;
+            let site = self.site.as_deref().unwrap_or(&active);
+            cluster.layout.sites.assign(&self.host, site);
+            cluster.layout.check()?;
+            is_standby = site != active;
+        }
+        self.admit(tool, cluster, is_standby).await.map(|()| is_standby)
+    }
+
+    async fn admit(
+        &self,
+        tool: &Tool,
+        cluster: &ClusterDirectory,
+        is_learner: bool,
+    ) -> Result<(), Failure> {
         let host = &self.host;
         let broker = self.member.broker.as_str();
-        let has_namesrv = broker == cluster.layout.first_broker();
-        // A firewall usually hides the replication port from the operator's machine.
-        let port = if has_namesrv { NAMESRV_PORT } else { BROKER_PORT };
+        let server = Server { host: host.clone(), member: Some(self.member.clone()) };
         let replaced = self.replaced.as_ref().map(|old| old.with_port(PEER_PORT));
         if let Some(old) = &self.replaced
-            && is_listening(tool, &old.with_port(port)).await
+            && admission::is_listening(tool, &cluster.layout, broker, old).await
         {
             return Err(Failure::new(format!("the node on {old} is still running"))
                 .remedy("stop that node first, or check the order of the hosts"));
         }
-        check_layout(tool, &cluster.layout, broker, replaced.as_deref()).await?;
+        admission::check_layout(tool, &cluster.layout, broker, replaced.as_deref()).await?;
         probe::require_current_secret(tool, cluster).await?;
-        let server = Server { host: host.clone(), member: Some(self.member.clone()) };
-        let path = cluster.path(&server);
-        // Planning all directories reveals an invalid file before the membership changes.
-        let planner = Planner { cluster, purpose: Purpose::Join, validity: self.options.validity };
-        for plan in planner.plan()?.iter().filter(|plan| plan.server == server) {
-            files::update_directory(&path, &plan.contents)?;
-        }
-        let additions = match super::report::missing_files(&path).join(" and ") {
-            files if files.is_empty() => files,
-            files => format!(" add {files} from another host,"),
+        let (validity, timeout) = (self.options.validity, self.options.timeout);
+        admission::write_and_await(tool, cluster, &[server], validity, timeout).await?;
+        let member = NewMember {
+            number: u64::from(self.member.number) + 1,
+            address: &host.with_port(PEER_PORT),
+            replaced: replaced.as_deref(),
+            is_learner,
         };
-        output::status(&format!(
-            "Copy {} to {host},{additions} and run it with `hotfire node`. Waiting for the node.",
-            path.display()
-        ));
-        let address = host.with_port(PEER_PORT);
-        let clock = &tool.runtime.clock;
-        let began = clock.monotonic();
-        while !is_listening(tool, &host.with_port(port)).await {
-            if clock.monotonic().since(began) >= self.options.timeout {
-                return Err(Failure::new(format!("the node on {host} has not started"))
-                    .remedy("start the node, and repeat this command"));
-            }
-            clock.sleep(POLL_INTERVAL).await;
-        }
-        let member = u64::from(self.member.number) + 1;
-        add_voter(tool, broker, member, &address, replaced.as_deref(), self.options.timeout)
-            .await?;
-        if !has_namesrv {
+        replica::add_member(tool, broker, &member).await?;
+        replica::await_member(tool, broker, &member, timeout).await?;
+        if broker != cluster.layout.first_broker() {
             return Ok(());
         }
-        let namesrv = cluster.layout.registered_namesrv();
-        for _ in 1..UPDATE_ATTEMPTS {
-            if set_name_servers(tool, &namesrv).await.is_ok() {
-                return Ok(());
-            }
-            clock.sleep(POLL_INTERVAL).await;
-        }
-        set_name_servers(tool, &namesrv).await
-    }
-}
-
-/// Refuses an outdated copy of the layout, which would remove name servers from the brokers' lists.
-async fn check_layout(
-    tool: &Tool,
-    layout: &Layout,
-    broker: &str,
-    replaced: Option<&str>,
-) -> Result<(), Failure> {
-    for (number, address) in replica::voters(tool, broker).await? {
-        let is_listed = layout.group(broker).any(|(_, host)| host.with_port(PEER_PORT) == address);
-        if !is_listed && replaced != Some(address.as_str()) {
-            let member = number.saturating_sub(1);
-            return Err(Failure::new(format!(
-                "cluster.json lacks the voter n{member} at {address}"
-            ))
-            .remedy(
-                "use the newest copy of the directory, complete the command that added that \
-                     host, or list the host in cluster.json",
-            ));
-        }
-    }
-    Ok(())
-}
-
-async fn is_listening(tool: &Tool, address: &str) -> bool {
-    tool.runtime.net.connect(address, CONNECT_TIMEOUT).await.is_ok()
-}
-
-/// Makes every running broker register with these name servers.
-async fn set_name_servers(tool: &Tool, namesrv: &str) -> Result<(), Failure> {
-    let admin = tool.client.admin();
-    let failed = |error| tool.failed("failed to change the brokers' name servers", &error);
-    let survey = admin.survey().await.map_err(failed)?;
-    let changes = [("namesrvAddr".to_owned(), namesrv.to_owned())];
-    for replica in &survey.replicas {
-        if replica.is_down() {
-            output::warn(&format!(
-                "{} is down; once it runs, run `hotfire broker config 'namesrvAddr={namesrv}'`",
-                replica.label()
-            ));
-        } else {
-            let settings = admin.settings_at(&replica.address).await.map_err(failed)?;
-            if needs_update(&settings, namesrv) {
-                admin.change_settings_at(&replica.address, &changes).await.map_err(failed)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if a broker with these settings may use other name servers, now or after a restart.
-/// A node reports the list that it derives from the membership, which hides an outdated override.
-fn needs_update(settings: &BTreeMap<String, String>, namesrv: &str) -> bool {
-    let entries = |key: &str| settings.get(key).map(|list| BTreeSet::from_iter(list.split(';')));
-    entries("namesrvAddr") != Some(namesrv.split(';').collect())
-        || entries(CHANGED_AT_RUNTIME).is_none_or(|keys| keys.contains("namesrvAddr"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_saved_list_of_name_servers_is_always_replaced() {
-        for (reported, changed, expected) in [
-            ("b:1;a:1", Some("traceOn"), false),
-            ("a:1;c:1", Some(""), true),
-            ("a:1;b:1", Some("namesrvAddr;traceOn"), true),
-            ("a:1;b:1", None, true),
-        ] {
-            let mut settings = BTreeMap::from([("namesrvAddr".to_owned(), reported.to_owned())]);
-            settings.extend(changed.map(|keys| (CHANGED_AT_RUNTIME.to_owned(), keys.to_owned())));
-            assert_eq!(needs_update(&settings, "a:1;b:1"), expected, "{settings:?}");
-        }
+        admission::set_name_servers(tool, &cluster.layout).await
     }
 }

@@ -12,6 +12,7 @@ use super::host::Host;
 use super::layout::{self, GATEWAY_PORT, LAYOUT, Layout, OPERATOR};
 use super::old_cluster::{self, OldCluster, Relaxation};
 use super::plan::Purpose;
+use super::sites::{self, Sites};
 use super::{files, generator};
 use crate::cmd::account::secret;
 use crate::cmd::common::contexts::{Context, Contexts};
@@ -38,6 +39,10 @@ pub(crate) struct InitArgs {
     /// Join the cluster with this name. Required if the name servers have several clusters
     #[arg(long, value_name = "NAME", requires = "join")]
     cluster: Option<String>,
+    /// Give the site of these hosts this name, which `cluster switch` uses once the cluster has a
+    /// standby [default: main]
+    #[arg(long, value_name = "NAME", value_parser = sites::name)]
+    site: Option<String>,
     /// Also accept clients without TLS. The servers still connect to each other with TLS
     #[arg(long)]
     allow_plaintext: bool,
@@ -129,6 +134,7 @@ fn plan(args: &InitArgs) -> Result<Layout, Failure> {
         name,
         id: secret::generate()?,
         nodes: layout::new_group(&args.hosts)?,
+        sites: Sites::new(args.site.clone()),
         gateway_auto_add_brokers: true,
         aliases: args.alias.clone(),
         allow_plaintext: args.allow_plaintext,

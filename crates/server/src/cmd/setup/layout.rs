@@ -7,6 +7,7 @@ use serde_json::Value;
 use server_config::properties::with_value;
 
 use super::host::Host;
+use super::sites::Sites;
 use crate::config::{Role, address, known};
 use crate::failure::Failure;
 
@@ -21,12 +22,13 @@ pub(super) const BROKER_PORT: u16 = 10911;
 pub(super) const PEER_PORT: u16 = 40911;
 
 /// The keys that differ between hosts, or that the host list determines.
-pub(super) const HOST_KEYS: [&str; 9] = [
+pub(super) const HOST_KEYS: [&str; 10] = [
     "bindAddress",
     "metricsPromExporterHost",
     "brokerIP1",
     "brokerIP2",
     "zoneName",
+    "siteName",
     "brokerName",
     "namesrvAddr",
     "dLegerPeers",
@@ -54,6 +56,9 @@ pub(super) struct Layout {
     /// The further replica groups by broker name.
     #[serde(default)]
     pub(super) groups: BTreeMap<String, Group>,
+    /// The sites. The hosts of both sites are in `nodes` and `groups`.
+    #[serde(default, skip_serializing_if = "Sites::is_empty")]
+    pub(super) sites: Sites,
     pub(super) gateways: Vec<Host>,
     /// The addresses from which the gateways connect.
     pub(super) gateway_sources: Vec<String>,
@@ -106,9 +111,11 @@ impl Layout {
         self.broker_name.as_deref().unwrap_or(BROKER_NAME)
     }
 
-    /// Returns the name servers with which the brokers register.
-    pub(super) fn registered_namesrv(&self) -> String {
-        let own = self.namesrv();
+    /// Returns the name servers with which the brokers at `site` register. Those at that site come first.
+    pub(super) fn registered_namesrv(&self, site: Option<&str>) -> String {
+        let mut hosts = Vec::from_iter(self.nodes.values());
+        hosts.sort_by_key(|host| self.sites.of(host) != site);
+        let own = Vec::from_iter(hosts.iter().map(|host| host.with_port(NAMESRV_PORT))).join(";");
         self.join.as_ref().map_or_else(|| own.clone(), |old| format!("{own};{old}"))
     }
 
@@ -232,7 +239,20 @@ impl Layout {
         for address in self.gateway_sources.iter().flat_map(|list| list.split(',')) {
             source(address.trim()).map_err(|cause| invalid(address, &cause))?;
         }
+        self.check_sites()?;
         self.check_settings()
+    }
+
+    fn check_sites(&self) -> Result<(), Failure> {
+        let is_node = |host: &Host| self.member(host).is_some();
+        self.sites.check(is_node).map_err(|cause| invalid("sites", &cause))?;
+        if self.sites.has_standby() && self.join.is_some() {
+            return Err(Failure::new("a cluster that has joined RocketMQ cannot have a standby")
+                .because("RocketMQ's name servers would route clients to the standby")
+                .remedy(format!("complete the migration, and remove \"join\" from {LAYOUT} first"))
+                .usage_error());
+        }
+        Ok(())
     }
 
     /// Fails if two hosts would share a directory, or could not reach each other.

@@ -3,6 +3,7 @@
 //! Each command changes the inputs (`directory`) in memory and calls the `generator`, which writes
 //! the files that `plan` derives from the `templates` and the operator's edits.
 
+mod admission;
 mod authority;
 mod directory;
 pub(crate) mod extend;
@@ -20,5 +21,8 @@ mod record;
 pub(crate) mod renew;
 mod report;
 pub(crate) mod rotate;
+mod sites;
+pub(crate) mod standby;
+pub(crate) mod switch;
 mod templates;
 mod unlisted;

@@ -137,8 +137,9 @@ impl Planner<'_> {
             return Ok(());
         }
         let mut merged = merge::configuration(&shown, &files::read(&path)?, generated, wanted)?;
-        let is_membership =
-            |key: &String| ["brokerName", "dLegerPeers", "dLegerSelfId"].contains(&key.as_str());
+        let is_membership = |key: &String| {
+            ["brokerName", "dLegerPeers", "dLegerSelfId", "siteName"].contains(&key.as_str())
+        };
         if base.is_none() && merged.edits.iter().any(is_membership) {
             return Err(plan.mismatch());
         }
@@ -159,7 +160,9 @@ impl Planner<'_> {
     fn action(&self, name: &str, changed: &[String]) -> Option<Action> {
         let actions = changed.iter().map(|key| match key.as_str() {
             "dLegerPeers" | "tls.server.mode" => Action::Copy,
-            "namesrvAddr" if name == BROKER_CONF && self.purpose == Purpose::Join => Action::Copy,
+            "namesrvAddr" | "siteName" if name == BROKER_CONF && self.purpose == Purpose::Join => {
+                Action::Copy
+            }
             _ => Action::Restart,
         });
         actions.max()

@@ -121,6 +121,18 @@ pub(super) async fn require(
     }
 }
 
+/// Returns the address at which a broker or a gateway serves clients, according to its directory.
+pub(super) fn client_address(
+    cluster: &ClusterDirectory,
+    server: &Server,
+) -> Result<String, Failure> {
+    let (name, default) =
+        if server.is_node() { (BROKER_CONF, BROKER_PORT) } else { (GATEWAY_CONF, GATEWAY_PORT) };
+    let text = files::read_optional(&cluster.path(server).join(name))?.unwrap_or_default();
+    let port = values(name, &text)?.get("listenPort").and_then(|port| port.parse().ok());
+    Ok(server.host.with_port(port.unwrap_or(default)))
+}
+
 async fn probe(
     runtime: &Runtime,
     cluster: &ClusterDirectory,
@@ -128,11 +140,7 @@ async fn probe(
     requirement: &Requirement,
 ) -> Result<(), Failure> {
     let directory = cluster.path(server);
-    let (name, default) =
-        if server.is_node() { (BROKER_CONF, BROKER_PORT) } else { (GATEWAY_CONF, GATEWAY_PORT) };
-    let settings = values(name, &files::read_optional(&directory.join(name))?.unwrap_or_default())?;
-    let port = settings.get("listenPort").and_then(|port| port.parse().ok()).unwrap_or(default);
-    let address = server.host.with_port(port);
+    let address = client_address(cluster, server)?;
     match requirement {
         Requirement::Secret(secret) => probe_secret(runtime, &address, secret).await,
         Requirement::Certificate | Requirement::TrustedCertificate => {

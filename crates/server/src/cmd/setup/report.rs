@@ -72,6 +72,14 @@ impl Report {
         report
     }
 
+    /// Adds the steps of an earlier run of the same command.
+    pub(super) fn prepend(&mut self, earlier: Self) {
+        self.changes.splice(..0, earlier.changes);
+        self.notes.splice(..0, earlier.notes);
+        self.next = earlier.next;
+        self.broker = earlier.broker;
+    }
+
     pub(super) fn print_warnings(&self) {
         self.warnings.iter().for_each(|warning| output::warn(warning));
     }

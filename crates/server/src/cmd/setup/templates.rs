@@ -77,7 +77,9 @@ fn namesrv(layout: &Layout, host: &Host) -> String {
 fn broker(layout: &Layout, member: &Member, host: &Host) -> String {
     let Member { broker, number } = member;
     let network = network(layout, host);
-    let namesrv = layout.registered_namesrv();
+    let site = layout.sites.of(host);
+    let namesrv = layout.registered_namesrv(site);
+    let site = site.map(|name| format!("siteName={name}\n")).unwrap_or_default();
     let peers = layout.peers(broker);
     let gateways = layout.gateway_sources.join(",");
     format!(
@@ -102,7 +104,7 @@ shutdownDrainTime=35000
 proxyProtocolTrustedAddresses={gateways}
 
 # The replica group.
-enableDLegerCommitLog=true
+{site}enableDLegerCommitLog=true
 dLegerPeers={peers}
 dLegerSelfId=n{number}
 "
