@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::device::DeviceFailure;
 use crate::disk::Tables;
 use crate::lost_tail::LostTails;
+use crate::site_events::Sites;
 
 /// The assumed duration of a full disk in ms of true time, because the fault log does not record
 /// when it ends.
@@ -261,7 +262,7 @@ pub(crate) struct Adoption {
     pub(crate) tables: Tables,
 }
 
-/// A period of true time in which a replica ran as a single broker.
+/// A period of true time in which a replica ran as a single broker, or at a site that was taken over.
 #[derive(Clone, Debug)]
 pub(crate) struct Detachment {
     pub(crate) node: String,
@@ -350,9 +351,15 @@ pub struct Ledger {
     pub(crate) convergences_ms: Vec<u64>,
     /// See [`Watch::locate_namesrvs`](crate::Watch::locate_namesrvs).
     pub(crate) namesrv_hosts: Vec<String>,
+    pub(crate) sites: Option<Sites>,
 }
 
 impl Ledger {
+    /// Returns the sites of the replica group that has a standby, if any.
+    pub fn sites(&self) -> Option<&Sites> {
+        self.sites.as_ref()
+    }
+
     /// Creates an empty fault log.
     pub fn new() -> Self {
         Self::default()

@@ -58,6 +58,7 @@ mod retention;
 pub mod retry;
 mod rollout_event;
 mod send_result;
+pub mod site_events;
 mod state;
 mod state_event;
 mod transactions;

@@ -416,13 +416,13 @@ mod tests {
         // The toy broker cannot exercise these invariants. It has no transactions, retention, disk
         // limit, keys, prober, corruption or topic creation. Its single consumer is not a group,
         // and its pulls are never suspended. It has no delayed messages, pop, replication or
-        // administration, and no gateway.
+        // administration, and neither a gateway nor a standby.
         const BEYOND: &str = "HC1 HC2 HC3 HC4 O9 E8 H10 \
                               L1 L4 L6 L8 L10 L13 L15 H1 H4 H7 H9 B1 C1 C10 C11 C2 C4 C5 C6 C7 C9 D9 D8 E1 E2 E4 \
                               I19 LP1 LP2 LV1 N2 N3 N4 O5 P5 S11 R1 R2 R3 R5 R7 R8 R9 R11 R12 P7 P9 \
                               Y1 Y2 Y3 Y4 Y5 Y6 Y7 Y8 Y11 T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12 T13 \
                               A1 E6 RS1 RS2 RS3 RS4 RS5 K1 K2 K3 K4 K5 K6 K7 K8 K9 C12 C13 C14 C15 C16 C17 \
-                              TC1 TC2 TC3 C18 C19 N10 G1 G2 G3 G4 G5";
+                              TC1 TC2 TC3 C18 C19 N10 G1 G2 G3 G4 G5 ST1 ST2 ST3 ST4";
         let is_beyond = |id: &str| BEYOND.split(' ').any(|beyond| beyond == id);
         let idle = checks.iter().filter(|(id, checks)| **checks == 0 && !is_beyond(id));
         let idle: Vec<_> = idle.collect();

@@ -312,6 +312,13 @@ impl Run {
         self.watch.get_mut().detached(node, (self.now_ms, self.now_ms + 60_000));
     }
 
+    /// Returns the sites of the broker.
+    pub(crate) fn sites(&mut self) -> &mut crate::site_events::Sites {
+        let sites = self.watch.get_mut().sites_mut();
+        "b".clone_into(&mut sites.broker);
+        sites
+    }
+
     /// Records that `node` has set the current log aside, and reports it.
     pub(crate) fn set_aside(&mut self, node: &str) {
         self.watch.get_mut().set_aside(node, disk(&self.log).log.records.into_iter());

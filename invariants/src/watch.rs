@@ -13,6 +13,7 @@ use crate::invariant::{Found, Invariant};
 use crate::ledger::{Adoption, Detachment, Fault, Ledger, Release};
 use crate::model::{LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
+use crate::site_events::Sites;
 use crate::violation::Violation;
 use crate::world::{Recovery, World};
 
@@ -140,6 +141,11 @@ impl Watch {
     /// Records that the replica on `node` runs as a single broker during a `period` of true time.
     pub fn detached(&mut self, node: &str, period: (u64, u64)) {
         self.ledger.detachments.push(Detachment { node: node.to_owned(), period });
+    }
+
+    /// Returns the record of the sites, which the first call creates.
+    pub fn sites_mut(&mut self) -> &mut Sites {
+        self.ledger.sites.get_or_insert_default()
     }
 
     /// Records that `records` are readable in a reported set-aside directory of `node` at the end.

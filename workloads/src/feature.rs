@@ -161,6 +161,8 @@ pub enum Feature {
     Migration,
     /// Minutes of idle time before the final checks.
     LongEnding,
+    /// A standby site for a replica group of three, with switches, takeovers and outages of the standby.
+    Sites,
     /// A fault that can hit a broker. A plan lists it among its faults instead of its features.
     #[serde(skip)]
     Fault(NemesisKind),

@@ -181,6 +181,12 @@ pub enum NemesisKind {
     DrainRocketmq,
     /// A copy of this broker's store is imported from DLedger's format, or rolled back to RocketMQ's.
     Migrate,
+    /// An operator moves the cluster to its other site.
+    SwitchSite,
+    /// The active site is lost or partitioned, the standby takes over, and the old site later returns.
+    LoseSite,
+    /// The standby or its link fails, while no other fault is active.
+    LoseStandby,
     /// No other fault begins until the cluster has converged.
     Converge,
 }

@@ -14,6 +14,9 @@ pub(crate) struct LeaderCompleteness {
     epochs: BTreeSet<(String, u64)>,
 }
 
+/// The number of terms that only a takeover skips. ST2 checks what a takeover must keep.
+const TAKEOVER_TERMS_MIN: u64 = 500_000;
+
 const CLAIM: Claim = Claim {
     id: "L4",
     sentence: "The epoch of an elected leader starts at or after all data that any replica made \
@@ -46,12 +49,17 @@ impl Invariant for LeaderCompleteness {
             return;
         }
         self.epochs.insert(epoch);
+        let has_taken_over =
+            model.log(broker).sites().is_some_and(|sites| sites.takeover_ms.is_some());
         // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
             let (earlier, later) =
                 if other.round < standing.round { (other, standing) } else { (standing, other) };
             if earlier.round == 0 && later.start == 0 {
                 // The first epoch of a converted broker includes its existing log, so it starts at 0.
+                continue;
+            }
+            if has_taken_over && later.round - earlier.round >= TAKEOVER_TERMS_MIN {
                 continue;
             }
             found.check(earlier.shown <= later.start, [*index, event.index], || {

@@ -44,8 +44,12 @@ fn check_dead_replicas(world: &World<'_>, sample: &Sample<'_>, found: &mut Found
         if world.history.is_decommissioned(name) || world.has_struck_broker(name, is_removal) {
             continue;
         }
-        if let Some(dead) = broker.copies.iter().find(is_dead) {
-            let is_reported = sample.reports(name, |finding| ABSENT.contains(&finding.kind));
+        if let Some((index, dead)) = broker.copies.iter().enumerate().find(|(_, it)| is_dead(it)) {
+            let is_reported = sample.reports(name, |finding| {
+                ABSENT.contains(&finding.kind)
+                    || finding.kind == "standby-lagging"
+                        && finding.detail.contains(&format!(" n{index}"))
+            });
             found.check(is_reported, [sample.index], || {
                 format!("{} is dead, but the check did not report it", dead.node)
             });

@@ -1,7 +1,8 @@
 //! The guarantees of a replica that an operator has started without its replication settings.
 //!
 //! Such a *detached* replica serves clients as a single broker. When it rejoins, it may remove its own
-//! records, but it must set their unexpired messages aside and report them.
+//! records, but it must set their unexpired messages aside and report them. The members of a site that
+//! was taken over have the same guarantees, from the time that the takeover has reported.
 
 use super::tree::{LogTree, StoredCopy, Written};
 use super::truncation::{Cause, Level, Truncated};
@@ -38,9 +39,13 @@ pub(super) fn truncation_of(
     broker: &Broker,
     ledger: &Ledger,
 ) -> Option<Truncated> {
-    all(broker, ledger).find_map(|(replica, Detachment { node, period })| {
+    let truncations = all(broker, ledger).filter_map(|(replica, Detachment { node, period })| {
         let copy = lost.copy_on(replica).filter(|copy| copy.written_ms <= period.1)?;
         let permits = if copy.written_ms < period.0 {
+            if ledger.sites().is_some() {
+                // The members of a lost site show only committed records.
+                return None;
+            }
             // A single broker shows the tail that its group had not committed.
             let is_uncommitted = lost.copies.len() <= broker.copies.len() / 2;
             let is_replaced = is_overwritten(lost, copy, tree, period.0);
@@ -62,7 +67,10 @@ pub(super) fn truncation_of(
             if is_legal { Level::Replicated } else { Level::Appended }
         };
         Some(Truncated { cause: Cause::SetAside, permits, period: *period })
-    })
+    });
+    // One member of a lost site suffices to keep a message.
+    let limit = if ledger.sites().is_some() { usize::MAX } else { 1 };
+    truncations.take(limit).max_by_key(|truncated| truncated.permits)
 }
 
 /// Returns true if the replica of `copy` had truncated its log before `lost` by `at_ms`.

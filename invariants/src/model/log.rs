@@ -14,6 +14,7 @@ use crate::identity::Identity;
 use crate::ledger::{Adoption, Fault, Ledger, Release};
 use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replication};
+use crate::site_events::Sites;
 use crate::world::key_of;
 
 /// The time by which a new leader's first write can precede the report of its role, in ms.
@@ -240,6 +241,20 @@ impl<'a> Log<'a> {
         })
     }
 
+    /// Returns the sites of this broker name, if it has a standby.
+    pub(crate) fn sites(&self) -> Option<&'a Sites> {
+        self.ledger.sites().filter(|sites| sites.broker == self.name)
+    }
+
+    /// Returns true if a site wrote the record just before it was taken over, and has not acknowledged it
+    /// to `sent`. A later leader of that site may have given consumers another record at its offset.
+    pub(crate) fn is_revived(&self, written: &Written, sent: &Sent) -> bool {
+        let writer = &self.broker.copies[written.copies[0].replica].node;
+        self.sites().is_some()
+            && self.is_detached(writer, written.at_ms())
+            && self.sent(sent).is_none_or(|acknowledged| acknowledged.index != written.index)
+    }
+
     pub(crate) fn has_pool(&self) -> bool {
         self.broker.copies.iter().any(|replica| replica.commit_ms.is_some())
     }
@@ -419,6 +434,10 @@ impl<'a> Log<'a> {
             .any(|copy| detachment::was_served_alone(copy, self.broker, self.ledger, at_ms))
         {
             return true;
+        }
+        if let Some(sites) = self.sites().filter(|_| level == Level::Replicated) {
+            let nodes = stored.map(|copy| &self.broker.copies[copy.replica].node);
+            return sites.may_be_quorum(nodes, at_ms);
         }
         let stored = stored.count();
         match (level, self.broker.replication) {

@@ -10,6 +10,7 @@ mod queues;
 mod releases;
 mod rollouts;
 mod scaling;
+mod sites;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ fn rules() -> Vec<Rule> {
         rollouts::RULES,
         topic_copy::RULES,
         versions::RULES,
+        sites::RULES,
     ]
     .concat()
 }

@@ -12,6 +12,7 @@ use crate::identity::Identity;
 use crate::invariant::Rule;
 use crate::ledger::{Deletion, Fault};
 use crate::promise::Flush;
+use crate::site_events::StandbyProbe;
 use crate::testing::{
     LOG, Run, append_record, backlog_disk, changed, deletion, disk, lost_tail_disk, placed, pull,
     queue, seen, state_disk,
@@ -110,6 +111,50 @@ fn a_correct_replica_may_not_set_acknowledged_messages_aside() {
         run.set_aside("n");
         run.quiet(&[disk(&[])]);
     });
+}
+
+#[test]
+fn a_switch_may_not_lose_an_acknowledged_message() {
+    detects("ST1", Run::elected, |run, has_bug| {
+        run.sites().switches.push((0, u64::MAX));
+        let id = run.send(0, 0);
+        run.quiet(&[if has_bug { disk(&[]) } else { disk(&[id]) }]);
+    });
+}
+
+#[test]
+fn a_takeover_may_lose_only_the_messages_after_its_reported_time() {
+    detects("ST2", Run::elected, |run, has_bug| {
+        run.detach("n");
+        run.send(0, 0);
+        run.sites().reported_ms = if has_bug { u64::MAX } else { 1 };
+        run.set_aside("n");
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
+fn a_lost_site_must_set_its_acknowledged_messages_aside() {
+    detects("ST3", Run::elected, |run, has_bug| {
+        run.sites().takeover_ms = Some(0);
+        run.detach("n");
+        run.send(0, 0);
+        if !has_bug {
+            run.set_aside("n");
+        }
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
+fn a_fault_of_the_standby_may_neither_fail_nor_delay_a_send() {
+    for wrong in [Ok(3_000), Err("timed out".to_owned())] {
+        detects("ST4", Run::elected, |run, has_bug| {
+            let result = if has_bug { wrong.clone() } else { Ok(5) };
+            run.sites().probes.push(StandbyProbe::new("the link was cut", result));
+            run.quiet(&[disk(&[])]);
+        });
+    }
 }
 
 #[test]

@@ -25,6 +25,7 @@ const STEPS: &[Step] = &[
     (Feature::Joins, "joins", crate::staging::add_joins),
     (Feature::Tools, "tools", crate::staging::add_tools),
     (Feature::Migration, "migration", crate::staging::add_migration),
+    (Feature::Sites, "sites", crate::sites::add_actions),
     (Feature::Chaos, "chaos", crate::chaos::add),
     (Feature::Gateway, "gateways", crate::gateways::add),
     (Feature::Joins, "drains", crate::staging::add_drain),
@@ -72,6 +73,9 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         gateways: Vec::new(),
         chaos: None,
     };
+    if plan.has(Feature::Sites) {
+        crate::sites::add_standby(&mut plan, &rng.stream("standby"));
+    }
     plan.stay_dead = stay_dead(&plan, &rng.stream("core"));
     cut_off(&mut plan, &rng.stream("cut off"));
     if scenario.cluster.cut_for_ever {
@@ -176,6 +180,7 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         queue_flush_interval_ms: settings.queue_flush_interval_ms,
         slave_catch_up_rate: settings.slave_catch_up_rate,
         cluster_secret: settings.cluster_secret,
+        is_standby: false,
     };
     let names = (0..namesrvs).map(|number| format!("namesrv-{number}"));
     let mut all: Vec<BrokerPlan> =

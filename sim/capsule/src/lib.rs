@@ -17,6 +17,7 @@ mod mistakes;
 mod operations;
 mod plan;
 pub mod shrink;
+mod sites;
 mod situations;
 mod staging;
 mod strike;

@@ -280,6 +280,9 @@ pub struct BrokerPlan {
     /// Whether the broker and the name servers enforce a `clusterSecret`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster_secret: bool,
+    /// Whether the broker is at the second site, which begins as the standby.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
 }
 
 fn is_master(id: &u64) -> bool {

@@ -43,6 +43,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         "`hotfire node`, preferred leaders and stable routes need a replica group",
     ),
     exclude(&[&[Pipeline], &[Single, AsyncPair, SyncPair]], "only a replica group forwards sends"),
+    exclude(&[&[Sites], &[Single, AsyncPair, SyncPair]], "only a replica group has a standby"),
     // Combinations for which the manual gives no guarantee.
     exclude(
         &[&[RollingRestart], &[SyncPair]],
@@ -93,6 +94,10 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     exclude(
         &[&[Scale], &[Admin, State, Quota, Rollout, Pipeline, Create, Delete, Change, Mistakes]],
         "the simulator's operators and auditors assume a fixed set of broker names",
+    ),
+    exclude(
+        &[&[Sites], &[Raft5, Mistakes, Devices, Copies, Restores, Joins, Scale, CutOff]],
+        "the simulator's other actions assume that every replica votes",
     ),
     exclude(&[&[Migration], &[Bucket]], "the simulator migrates only stores without a tier"),
     exclude(&[&[LargeMessages], &[Bucket, Mistakes]], "these features need small segments"),

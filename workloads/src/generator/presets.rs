@@ -62,6 +62,12 @@ pub const PRESETS: &[Preset] = &[
     preset("tier", "a faulty bucket and restores", 0, Forced::All(&[Restores, TopicRetention])),
     preset("mistakes", "mistakes with settings, stores and commands", 0, Forced::All(&[Mistakes])),
     preset("health", "the cluster check with hung and slow devices", 0, Forced::All(&[Devices])),
+    preset(
+        "sites",
+        "a standby site, switches and takeovers",
+        0,
+        Forced::All(&[LeaderFaults, Sites]),
+    ),
     Preset {
         has_any_faults: true,
         ..preset("generated_all", "also faults without a guarantee", 0, Forced::All(&[MixedFaults]))

@@ -131,6 +131,7 @@ pub(super) const UNPAIRED: &[FeatureRow] = &[
     row(ProductionTick, 8, 8),
     row(RealCiphers, 10, 10).given(Tls),
     row(Migration, 15, 15),
+    row(Sites, 30, 0).given(LeaderFaults),
     row(LongEnding, 3, 3),
     row(LongEnding, 12, 12).given(PreferredLeader),
 ];
@@ -157,6 +158,7 @@ pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
     (LeaderFaults, 68),
     (Mistakes, 84),
     (Scale, 84),
+    (Sites, 84),
     (Bucket, 70),
     (Devices, 140),
     (RollingRestart, 60),

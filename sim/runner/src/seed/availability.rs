@@ -67,7 +67,14 @@ pub(crate) fn outage(
             voters.push(member.node.as_str());
         }
     }
-    let has_quorum = running == group.copies.len() || voters.len() > group.copies.len() / 2;
+    // Either site can be active, so both need a majority.
+    let second = ledger.sites().map_or(&[][..], |sites| &sites.second);
+    let has_majority = |is_second: bool| {
+        let site = group.copies.iter().filter(|it| second.contains(&it.node) == is_second);
+        let size = site.clone().count();
+        size == 0 || site.filter(|it| voters.contains(&it.node.as_str())).count() > size / 2
+    };
+    let has_quorum = running == group.copies.len() || has_majority(false) && has_majority(true);
     has_quorum.then(|| {
         let seconds = (now_ms - served.last_ms) / 1_000;
         format!("no leader for {seconds} s, although {running} replicas are healthy ({voters:?} lost no data)")

@@ -75,6 +75,11 @@ impl Budget {
         !takes_token(broker, replica, fault) || others.count() < self.capacity(broker)
     }
 
+    /// Excludes a member of the second site from the voters. Both sites share the tokens of one site.
+    pub(crate) fn add_standby(&mut self, node: &str) {
+        self.removed.insert(node.to_owned());
+    }
+
     /// Returns true if no replica has a token.
     pub(crate) fn is_unused(&self) -> bool {
         self.tokens.is_empty()

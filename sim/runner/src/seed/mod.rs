@@ -34,6 +34,7 @@ mod prepare;
 mod restored;
 mod servers;
 mod set_aside;
+mod sites;
 mod staging;
 mod tier;
 mod transport;

@@ -241,6 +241,23 @@ impl Observer {
         self.watch.detached(node, (now_ms, now_ms + duration.as_millis() as u64 + 2));
     }
 
+    /// Records that the replica group `broker` has its second site on the nodes `second`.
+    pub(crate) fn add_standby(&mut self, broker: &str, second: Vec<String>) {
+        second.iter().for_each(|node| self.budget.add_standby(node));
+        let sites = self.watch.sites_mut();
+        (sites.broker, sites.second) = (broker.to_owned(), second);
+    }
+
+    /// See [`Watch::sites_mut`].
+    pub(crate) fn sites_mut(&mut self) -> &mut invariants::site_events::Sites {
+        self.watch.sites_mut()
+    }
+
+    /// Records that the site of `node` has returned after a takeover, which had its records up to `from_ms`.
+    pub(crate) fn site_returned(&mut self, node: &str, from_ms: u64) {
+        self.watch.detached(node, (from_ms, self.control.now_true_ms()));
+    }
+
     /// See [`Watch::set_aside`].
     pub(crate) fn set_aside(&mut self, node: &str, records: impl Iterator<Item = Record>) {
         self.watch.set_aside(node, records);

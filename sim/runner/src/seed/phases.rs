@@ -20,7 +20,7 @@ use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
 use super::{actions, delayed};
-use super::{chaos, expiry, notes, set_aside, verdict};
+use super::{chaos, expiry, notes, set_aside, sites, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The event limit up to the heal, a few hundred times what the longest run needs. Exceeding it
@@ -103,6 +103,9 @@ async fn play(
     if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
         return;
+    }
+    if let Err(problem) = sites::setup::add_standby(director, plan).await {
+        return stalls.push(verdict::stall(&problem, director));
     }
     await_target(director, plan).await;
     for off in &plan.clocks_off {

@@ -44,9 +44,12 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
         let mut config = super::config::broker_config((&node, &master), addresses.clone(), broker);
         if broker.replication == sim_capsule::Replication::Raft {
             let members = plan.brokers.iter().filter(|other| other.name() == broker.name());
+            // The first site learns of the standby through a membership change.
+            let members = members.filter(|other| broker.is_standby || !other.is_standby);
             let members: Vec<Node> = members.map(|other| control.node(&other.node)).collect();
             super::config::elect(&mut config, &node, &members, broker.preferred_leader);
             config.follow_member_name_servers(super::config::NAMESRV_PORT);
+            super::sites::setup::configure(&mut config, plan, broker);
         }
         if plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Admin(_))) {
             super::config::enable_optional_features(

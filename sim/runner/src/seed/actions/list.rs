@@ -6,7 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
-use crate::seed::{convergence, devices, drain, migration, mistakes, set_aside, staging};
+use crate::seed::{convergence, devices, drain, migration, mistakes, set_aside, sites, staging};
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -77,6 +77,27 @@ pub(super) const ACTIONS: &[Action] = &[
         precondition: staging::source::has_valid_files,
         claim: migration::CLAIM,
         run: |operator| Box::pin(migration::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::SwitchSite,
+        cost: Cost::AllTokens,
+        precondition: sites::can_move,
+        claim: sites::switch::CLAIM,
+        run: |operator| Box::pin(sites::switch::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::LoseSite,
+        cost: Cost::AllTokens,
+        precondition: sites::can_move,
+        claim: convergence::CLAIM,
+        run: |operator| Box::pin(sites::takeover::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::LoseStandby,
+        cost: Cost::AllTokens,
+        precondition: |operator| sites::has_standby(operator) && convergence::can_begin(operator),
+        claim: convergence::CLAIM,
+        run: |operator| Box::pin(sites::outage::run(operator)),
     },
     Action {
         kind: NemesisKind::Converge,

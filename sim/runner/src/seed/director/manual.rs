@@ -1,5 +1,7 @@
 //! Lets an operator keep a broker down, or run it with a wrong configuration.
 
+use std::collections::BTreeMap;
+
 use broker::BrokerConfig;
 use invariants::ledger::Fault;
 use sim::Node;
@@ -22,6 +24,16 @@ impl Director {
         self.operations.switched_off.remove(node);
         self.operations.wrong_configs.extend(wrong_config.map(|config| (node.clone(), config)));
         self.start(node);
+    }
+
+    /// Replaces `dLegerPeers` for the next startups of the broker on `node`.
+    pub(crate) fn set_peers(&mut self, node: &Node, addresses: BTreeMap<u64, String>) {
+        if let Some(Role::Broker(config)) =
+            self.servers.get_mut(node).map(|server| &mut server.role)
+            && let Some(peers) = &mut config.peers
+        {
+            peers.addresses = addresses;
+        }
     }
 
     /// Returns true if no replica of `node` currently has another volume.

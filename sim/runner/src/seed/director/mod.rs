@@ -127,6 +127,8 @@ pub(crate) struct Director {
     pub(crate) is_converging: bool,
     /// The number of actions that have begun and not ended.
     pub(crate) running_actions: usize,
+    /// Whether the second site is the active site.
+    pub(crate) has_switched: bool,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
@@ -209,6 +211,7 @@ impl Director {
             heals_at: Duration::MAX,
             is_converging: false,
             running_actions: 0,
+            has_switched: false,
             quiet: Stop::new(),
             leave: Stop::new(),
             wholeness: Wholeness::default(),

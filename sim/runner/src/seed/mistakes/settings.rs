@@ -24,6 +24,7 @@ const OUTDATED_TEXTS: &[(&str, &str)] = &[
     ("preferredLeaderId", "n2"),
     ("clusterSecret", "the-former-secret-of-this-cluster"),
     ("zoneName", "former"),
+    ("siteName", "former"),
     ("deleteWhen", "16"),
     ("tierUrl", "s3://tier/former"),
     ("tierEndpoint", "http://192.0.2.7:9000"),
