@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::history::History;
+use super::history::{History, Message};
 use crate::harness::process::Process;
 use crate::reference::cluster::Reference;
 use crate::reference::teams::{Account, Team};
@@ -29,6 +29,8 @@ pub(super) enum Protocol {
 
 pub(super) struct Application<'a> {
     pub(super) team: Team,
+    /// The messages that a lost site has acknowledged after its standby had stopped.
+    pub(super) lost: Vec<Message>,
     protocol: Protocol,
     class_path: String,
     log: PathBuf,
@@ -46,8 +48,15 @@ impl<'a> Application<'a> {
     ) -> Result<Self> {
         let class_path = format!("{0}/target/lifecycle-1.jar:{0}/target/lib/*", build.display());
         let log = cluster.harness.log_path(team.name);
-        let mut application =
-            Self { team, protocol, class_path, log, first_number: 0, process: None };
+        let mut application = Self {
+            team,
+            lost: Vec::new(),
+            protocol,
+            class_path,
+            log,
+            first_number: 0,
+            process: None,
+        };
         application.restart(cluster)?;
         Ok(application)
     }
@@ -87,6 +96,7 @@ impl<'a> Application<'a> {
 
     /// Returns the history of all of the application's processes.
     pub(super) fn history(&self) -> Result<History> {
-        History::parse(&fs::read_to_string(&self.log)?).context(self.team.name)
+        let history = History::parse(&fs::read_to_string(&self.log)?).context(self.team.name)?;
+        Ok(history.without(&self.lost))
     }
 }

@@ -96,7 +96,7 @@ impl<'a> Deployment<'a> {
         self.check_sends()
     }
 
-    fn check_sends(&self) -> Result<()> {
+    pub(super) fn check_sends(&self) -> Result<()> {
         for (history, recovered) in self.histories()?.iter().zip(&self.recovered) {
             let failures = &history.failures[recovered.failures.len()..];
             ensure!(failures.is_empty(), "sends failed on a healthy cluster: {failures:#?}");

@@ -19,7 +19,12 @@ use crate::reference::teams::{Account, SHOP, TEAMS};
 /// Adds a replica group, which the running applications must start to use.
 pub(super) fn add_group(deployment: &mut Deployment<'_>) -> Result<()> {
     let ips = [(); 3].map(|()| deployment.cluster.subnet.next_ip());
-    let report = change(deployment, "add-group", &[&ips[0], &ips[1], &ips[2]])?;
+    let report = if deployment.cluster.standby.is_empty() {
+        change(deployment, "add-group", &[&ips[0], &ips[1], &ips[2]])?
+    } else {
+        let standby = [(); 3].map(|()| deployment.cluster.subnet.next_ip());
+        admit(deployment, "add-group", &ips, "--standby", &standby)?
+    };
     deployment.await_finding("broker-not-joined")?;
     let cluster = &deployment.cluster;
     advice::follow(&cluster.cli, &format!("`{} --yes`", text(&report["next"])?), &[])?;
@@ -96,7 +101,36 @@ fn change(deployment: &mut Deployment<'_>, command: &str, arguments: &[&str]) ->
         .cluster
         .cli
         .run(&[&["cluster", command, SETUP, "--json"], arguments].concat())?;
-    let report: Value = serde_json::from_str(&output)?;
+    perform(deployment, &output)
+}
+
+/// Runs `hotfire cluster COMMAND DIR ACTIVE OPTION STANDBY`, and starts the new nodes for which it waits.
+/// Then performs the listed changes, and returns its report.
+pub(super) fn admit(
+    deployment: &mut Deployment<'_>,
+    command: &str,
+    active: &[String],
+    option: &str,
+    standby: &[String],
+) -> Result<Value> {
+    let cluster = &mut deployment.cluster;
+    let mut line = cluster.cli.command(Account::Operator, &["cluster", command, SETUP, "--json"]);
+    let mut process =
+        cluster.harness.spawn_piped(command, line.args(active).arg(option).args(standby))?;
+    let lines = process.take_lines();
+    for ip in active.iter().chain(standby) {
+        let log = cluster.harness.log_path(command);
+        let request = format!("Copy {SETUP}/{ip} to");
+        process.await_ready(|| Ok(fs::read_to_string(&log)?.contains(&request)))?;
+        let node = cluster.start_node(ip, &cluster.cli.setup_path(ip))?;
+        if standby.contains(ip) { &mut cluster.standby } else { &mut cluster.added }.push(node);
+    }
+    process.await_success(wait::TIMEOUT)?;
+    perform(deployment, &lines.recv()?)
+}
+
+fn perform(deployment: &mut Deployment<'_>, output: &str) -> Result<Value> {
+    let report: Value = serde_json::from_str(output)?;
     for change in views::items(&report["changes"])? {
         let cluster = &mut deployment.cluster;
         let ip = text(&change["host"])?;
@@ -145,6 +179,6 @@ fn find<'c, 'a>(cluster: &'c Reference<'a>, ip: &str) -> Result<&'c Host<'a>> {
     cluster.hosts().find(|host| host.ip == ip).with_context(|| format!("{ip} is not a host"))
 }
 
-fn text(value: &Value) -> Result<&str> {
+pub(super) fn text(value: &Value) -> Result<&str> {
     value.as_str().with_context(|| format!("expected a string, but got {value}"))
 }

@@ -12,7 +12,7 @@ const KINDS: [&str; 7] =
 const KEYS: u64 = 3;
 
 /// A message's kind and number.
-type Message = (&'static str, u64);
+pub(super) type Message = (&'static str, u64);
 
 #[derive(Default)]
 pub(super) struct History {
@@ -67,6 +67,17 @@ impl History {
         let missing = Vec::from_iter(missing.filter(|(kind, _)| *kind != ROLLED_BACK));
         ensure!(missing.is_empty(), "acknowledged messages have not arrived: {missing:?}");
         Ok(())
+    }
+
+    /// Returns the messages that were acknowledged after `earlier`.
+    pub(super) fn acknowledged_since(&self, earlier: &Self) -> Vec<Message> {
+        self.acknowledged.difference(&earlier.acknowledged).copied().collect()
+    }
+
+    /// Returns the history without the acknowledgements of the `lost` messages.
+    pub(super) fn without(mut self, lost: &[Message]) -> Self {
+        self.acknowledged.retain(|message| !lost.contains(message));
+        self
     }
 
     /// Returns the bodies of the acknowledged ordered messages.

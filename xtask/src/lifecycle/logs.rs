@@ -24,6 +24,8 @@ pub(super) enum Disruption {
     Graceful,
     /// A server or the leader was unavailable. That explains warnings, but no denial.
     Outage,
+    /// Like an outage, but a returning site also sets its unreplicated messages aside.
+    Takeover,
     /// Like an outage, but an older release also denies the background requests of consoles.
     Upgrade,
     /// The account lacked a permission or its key, which explains only its own denials.
@@ -35,7 +37,7 @@ impl Disruption {
         let level = line.split_whitespace().nth(1);
         let is_denial = line.contains(DENIAL);
         if line.contains("panicked") || level == Some("ERROR") {
-            return false;
+            return matches!(self, Self::Takeover) && line.contains("setting records aside");
         }
         if level != Some("WARN") && !is_denial {
             return true;
@@ -43,7 +45,7 @@ impl Disruption {
         match self {
             Self::None => false,
             Self::Graceful => !is_denial && !REJECTIONS.iter().any(|word| line.contains(word)),
-            Self::Outage => !is_denial,
+            Self::Outage | Self::Takeover => !is_denial,
             Self::Upgrade => !is_denial || CONSOLE_ACCOUNTS.iter().any(|name| line.contains(name)),
             Self::Denied(account) => is_denial && line.contains(&account.name()),
         }

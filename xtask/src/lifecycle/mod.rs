@@ -19,6 +19,7 @@ mod history;
 mod logs;
 mod procedures;
 mod rehearsal;
+mod sites;
 mod views;
 
 use std::path::Path;

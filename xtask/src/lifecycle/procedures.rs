@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::deployment::Deployment;
 use super::logs::Disruption;
-use super::{advice, filter_change, full_disks, generated, rehearsal};
+use super::{advice, filter_change, full_disks, generated, rehearsal, sites};
 use crate::harness::wait;
 use crate::reference::cli::{SETUP, capture};
 use crate::reference::cluster::{BROKER_NAME, DEFINITION_FILE, random_secret};
@@ -36,6 +36,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     ("pause-group", pause_group),
     ("change-filter", filter_change::run),
     ("rehearse-restore", rehearsal::run),
+    ("change-sites", sites::run),
     ("fill-disks", full_disks::run),
 ];
 

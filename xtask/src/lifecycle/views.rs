@@ -67,6 +67,10 @@ pub(super) fn agreed_findings(cluster: &Reference<'_>) -> Result<Vec<Value>> {
             exported.extend(metrics.finding_kinds(name).into_iter().map(str::to_owned));
         }
     }
+    if kinds.contains("standby-lagging") {
+        // The check reports the standby's name servers with their site. A replica cannot recognise them.
+        exported.remove("namesrv-unreachable");
+    }
     // A replica exports only the findings about itself and its consumer groups.
     ensure!(
         exported.iter().all(|kind| kinds.contains(kind.as_str())),

@@ -34,6 +34,8 @@ pub(crate) struct Reference<'a> {
     pub(crate) gateway: Host<'a>,
     /// The further gateways, and the nodes of further replica groups.
     pub(crate) added: Vec<Host<'a>>,
+    /// The nodes of the standby site, beginning with the counterparts of `nodes`.
+    pub(crate) standby: Vec<Host<'a>>,
     pub(crate) subnet: Subnet,
     pub(crate) bucket: Bucket<'a>,
 }
@@ -70,8 +72,8 @@ impl<'a> Reference<'a> {
 
         let source = cli.setup_path(&format!("gateway-{gateway_ip}"));
         let gateway = Host::install(harness, &gateway_ip, &source)?;
-        let mut cluster =
-            Self { harness, cli, nodes: Vec::new(), gateway, added: Vec::new(), subnet, bucket };
+        let [nodes, added, standby] = Default::default();
+        let mut cluster = Self { harness, cli, nodes, gateway, added, standby, subnet, bucket };
         for ip in &ips {
             let source = cluster.cli.setup_path(ip);
             add_settings(&source, &cluster.bucket, settings)?;
@@ -94,12 +96,13 @@ impl<'a> Reference<'a> {
 
     /// Returns all nodes and gateways.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = &Host<'a>> {
-        self.nodes.iter().chain([&self.gateway]).chain(&self.added)
+        self.nodes.iter().chain([&self.gateway]).chain(&self.added).chain(&self.standby)
     }
 
     /// Restarts the selected hosts one at a time, and continues as soon as `cluster check` passes.
     pub(crate) fn restart(&mut self, is_selected: impl Fn(&Host<'a>) -> bool) -> Result<()> {
-        let hosts = self.nodes.iter_mut().chain([&mut self.gateway]).chain(&mut self.added);
+        let further = self.added.iter_mut().chain(&mut self.standby);
+        let hosts = self.nodes.iter_mut().chain([&mut self.gateway]).chain(further);
         for host in hosts.filter(|host| is_selected(host)) {
             host.restart(&self.cli)?;
             wait::until_ok("the host to rejoin", || self.cli.run(&["cluster", "check"]))?;
@@ -151,12 +154,17 @@ impl<'a> Reference<'a> {
         address.map(str::to_owned).with_context(|| format!("{name} has no leader"))
     }
 
+    /// Returns the nodes of the first replica group at both sites.
+    fn first_group(&self) -> impl Iterator<Item = &Host<'a>> {
+        self.nodes.iter().chain(self.standby.iter().take(self.nodes.len()))
+    }
+
     pub(crate) fn namesrv(&self) -> String {
-        Vec::from_iter(self.nodes.iter().map(Host::namesrv_address)).join(";")
+        Vec::from_iter(self.first_group().map(Host::namesrv_address)).join(";")
     }
 
     pub(crate) fn grpc_endpoints(&self) -> String {
-        Vec::from_iter(self.nodes.iter().map(Host::grpc_address)).join(";")
+        Vec::from_iter(self.first_group().map(Host::grpc_address)).join(";")
     }
 
     pub(crate) fn gateway_address(&self) -> String {
