@@ -140,6 +140,17 @@ def slave_killed(cluster: Cluster) -> Steps:
     yield None
 
 
+@raises("HotfireStandbyLagging")
+def standby_killed(cluster: Cluster) -> Steps:
+    cluster.settings.update(siteName="main")
+    leader, *_ = cluster.start_replica_group(zones=3)
+    standby = cluster.start_standby(leader)
+    cluster.start_console()
+    yield None
+    standby.kill()
+    yield None
+
+
 @raises("HotfireReplicaNotWhole")
 def disk_replaced_without_leader(cluster: Cluster) -> Steps:
     leader, follower, _ = cluster.start_replica_group()

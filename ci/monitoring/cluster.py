@@ -160,10 +160,20 @@ class Cluster:
         slave = {"brokerRole": "SLAVE", "brokerId": 1, **slave_settings}
         return self.start_brokers({"brokerRole": "SYNC_MASTER"}, slave)
 
-    def start_replica_group(self, size: int = 3) -> list[Server]:
+    def start_replica_group(self, size: int = 3, zones: int = 1) -> list[Server]:
         peers = ";".join(f"n{index}-127.0.0.1:{port}" for index, port in enumerate(free_ports(size)))
         self.settings.update(enableDLegerCommitLog="true", dLegerPeers=peers)
-        return self.start_brokers(*({"dLegerSelfId": f"n{index}"} for index in range(size)))
+        members = ({"dLegerSelfId": f"n{index}", "zoneName": f"zone-{index % zones}"} for index in range(size))
+        return self.start_brokers(*members)
+
+    def start_standby(self, leader: Server) -> Server:
+        """Adds a learner at a second site to the replica group."""
+        member = f"n3-127.0.0.1:{free_ports(1)[0]}"
+        own = {"siteName": "west", "dLegerSelfId": "n3", "dLegerPeers": f"{self.settings['dLegerPeers']};{member}"}
+        standby = self.start_server("broker", "n3", {**self.settings, **own})
+        self.run("replica", "add", "broker-a", member, "--learner")
+        wait_until("the standby is in sync", lambda: leader.total("hotfire_standby_replicas_out_of_sync") == 0)
+        return standby
 
     def start_console(self) -> Server:
         console = self.start_server("console", "console", {"namesrvAddr": self.address})

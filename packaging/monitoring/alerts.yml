@@ -35,6 +35,16 @@ groups:
           summary: "A replica of {{ $labels.broker }} is down or lags."
           runbook: docs/operate/monitoring.md#hotfirereplicaoutofsync
 
+      - alert: HotfireStandbyLagging
+        expr: max by (job) (hotfire_standby_lag_seconds) > 10
+          or max by (job) (hotfire_standby_replicas_out_of_sync) > 0
+          or max by (job) (hotfire_cluster_findings{kind="standby-lagging"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby site lags or is down, so a takeover would lose more."
+          runbook: docs/operate/monitoring.md#hotfirestandbylagging
+
       - alert: HotfireReplicaNotWhole
         expr: hotfire_replica_whole == 0
         for: 30m
@@ -224,7 +234,7 @@ groups:
           runbook: docs/operate/monitoring.md#hotfirecheckerror
 
       - alert: HotfireCheckWarning
-        expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*|topic-missing|handshakes-failing"}) > 0
+        expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*|topic-missing|handshakes-failing|standby-lagging"}) > 0
           or max by (job, kind) (hotfire_cluster_findings{kind="gateway-silent"}) > 0
         for: 30m
         labels: {severity: warning}
