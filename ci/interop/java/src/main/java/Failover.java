@@ -9,15 +9,19 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /**
  * Measures a leader failover as an unmodified client sees it: Failover NAMESRV TOPIC NAME.
@@ -28,7 +32,7 @@ import org.apache.rocketmq.common.message.Message;
  * acknowledged messages were lost or stored twice.
  *
  * If KEYED is set, it sends every 50 ms, chooses the queue by key, and does not retry. ROUTE_POLL sets the interval of
- * route refreshes in ms.
+ * route refreshes in ms. FAILOVER_ACCOUNT is an access key and its secret, separated by a colon.
  */
 public class Failover {
     static final AtomicLong last = new AtomicLong(System.nanoTime());
@@ -66,7 +70,9 @@ public class Failover {
         int routePoll = Integer.parseInt(System.getenv().getOrDefault("ROUTE_POLL", "30000"));
         Set<String> acknowledged = ConcurrentHashMap.newKeySet();
         Map<String, Set<String>> offsets = new ConcurrentHashMap<>();
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("failover" + args[2]);
+        String[] account = System.getenv().getOrDefault("FAILOVER_ACCOUNT", "").split(":", 2);
+        RPCHook signer = account.length == 2 ? new AclClientRPCHook(new SessionCredentials(account[0], account[1])) : null;
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("failover" + args[2], signer, new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(args[0]);
         consumer.setPollNameServerInterval(routePoll);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -78,7 +84,7 @@ public class Failover {
             messages.forEach(message -> recordDelay(pending.remove(new String(message.getBody(), StandardCharsets.UTF_8))));
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        DefaultMQProducer producer = new DefaultMQProducer("failover" + args[2]);
+        DefaultMQProducer producer = new DefaultMQProducer("failover" + args[2], signer);
         producer.setNamesrvAddr(args[0]);
         producer.setPollNameServerInterval(routePoll);
         producer.start();
