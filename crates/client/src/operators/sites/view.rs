@@ -22,7 +22,7 @@ pub(super) struct Host {
     pub(super) is_target: bool,
 }
 
-/// The members of one replica group by number, and the status of those that have responded.
+/// The members of one replica group by number, and the status of each responding member.
 #[derive(Clone, Debug)]
 pub(super) struct View {
     pub(super) hosts: BTreeMap<u64, Host>,
