@@ -140,6 +140,8 @@ impl Running {
             coordinator: _,
             isolated_at: _,
             recovered: _,
+            // The model has no name server.
+            listed_takeover: _,
         } = self.election;
         let matched = raft.raft.prs().iter().map(|(id, progress)| (*id, progress.matched));
         let matched = (raft.raft.state == StateRole::Leader).then(|| matched.collect());
