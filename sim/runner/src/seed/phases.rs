@@ -38,8 +38,9 @@ const LEAVE_MAX: Duration = Duration::from_secs(240);
 /// The idle time of a long ending. It exceeds the time in which a broker expires a silent client.
 const IDLE_TIME: Duration = Duration::from_secs(200);
 /// The time in which a broker checkpoints its last message and cleans its queues, besides the
-/// interval of its queue flush, in ms.
-const CHECKPOINT_MS: u64 = 15_000;
+/// interval of its queue flush, in ms. With ASYNC_FLUSH, a checkpoint waits up to 10 s for the log's
+/// flush, and one that began just before the message must end first.
+const CHECKPOINT_MS: u64 = 25_000;
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 /// The time limit for the messages that brokers append on their own, such as discarded half messages.
