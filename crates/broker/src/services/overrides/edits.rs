@@ -49,7 +49,7 @@ pub(super) struct Tracked {
     /// True if the object was last seen in another file than the main file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_in_other_file: bool,
-    /// True if the change with `stamp` is an edit that this replica has appended as a leader.
+    /// True if the change with `stamp` is an edit of this replica's files from its time as the leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_own_change: bool,
     /// The changes that the latest edits of this leader have replaced, oldest first.
@@ -195,8 +195,7 @@ impl Tracked {
         };
         let previous = self.stamp.replace(latest.stamp);
         let own = self.submitted.iter().rposition(|it| *it == value && latest.via == VIA_FILE);
-        self.is_own_change =
-            own.is_some() && progress == Progress::Leading && self.requester.is_none();
+        self.is_own_change = own.is_some() && self.requester.is_none();
         self.replaced.extend(previous);
         let kept = if self.is_own_change { REPLACED_MAX } else { 0 };
         self.replaced.drain(..self.replaced.len().saturating_sub(kept));
@@ -264,6 +263,16 @@ mod tests {
             assert_eq!(action, if is_own { Action::Replicate } else { Action::Keep });
             assert_eq!(tracked.is_submitted(file("a")), is_own);
         }
+    }
+
+    #[test]
+    fn a_former_leader_repeats_a_proposal_that_the_log_has_lost() {
+        let mut tracked = Tracked::new(None, None);
+        tracked.update(file("a"), None, Progress::Leading);
+        let committed = tracked.update(file("a"), Some(&change("a", 1)), Progress::Following(2));
+        assert_eq!(committed, Action::Keep);
+        assert_eq!(tracked.update(file("a"), None, Progress::Following(3)), Action::Replicate);
+        assert!(tracked.is_submitted(file("a")));
     }
 
     #[test]

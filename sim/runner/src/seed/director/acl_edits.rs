@@ -72,15 +72,6 @@ impl Director {
         self.operations.lost_edits.extend(own.filter(|name| !replicated.contains(name)));
     }
 
-    /// Records the edits that the `lost` site has not replicated before its takeover.
-    pub(in crate::seed) fn record_edits_of_lost_site(&mut self, lost: &[Node], active: &[Node]) {
-        let is_kept =
-            |name: &String| active.iter().all(|node| self.added_accounts(node).contains(name));
-        let mut names = Vec::from_iter(lost.iter().flat_map(|node| self.added_accounts(node)));
-        names.retain(|name| !is_kept(name));
-        self.operations.lost_edits.extend(names);
-    }
-
     /// Returns the names of the accounts that the operator has added to the file on `node`.
     fn added_accounts(&self, node: &Node) -> Vec<String> {
         let text = self.acl_file(node).unwrap_or_default();
