@@ -16,7 +16,7 @@ const RESUME_MS: u64 = 150_000;
 #[serde(rename_all = "camelCase")]
 enum Change {
     Stage { loss: u64, topic: String, ends: Vec<(u32, u64)> },
-    Add { loss: u64 },
+    Add { loss: u64, takeover: Option<u64> },
     Resume { consumers: Vec<((String, u32), Progress)> },
 }
 
@@ -38,6 +38,8 @@ pub(crate) struct LostTail {
     pub(crate) index: usize,
     /// Whether the leader has written all records of the declaration.
     pub(crate) is_complete: bool,
+    /// The number of the log's latest promotion or `accept-loss`, or 0.
+    pub(crate) takeover: u64,
     /// The ends of the queues that were not empty.
     pub(crate) ends: BTreeMap<QueueKey, u64>,
 }
@@ -64,9 +66,10 @@ impl LostTails {
     ) {
         let Some(change) = Change::of(record) else { return };
         let is_last = matches!(change, Change::Add { .. });
+        let takeover = if let Change::Add { takeover, .. } = change { takeover } else { None };
         let (loss, topic, ends) = match change {
             Change::Stage { loss, topic, ends } => (loss, topic, ends),
-            Change::Add { loss } => (loss, String::new(), Vec::new()),
+            Change::Add { loss, .. } => (loss, String::new(), Vec::new()),
             Change::Resume { consumers } => {
                 for ((key, queue_id), Progress { end }) in consumers {
                     let topic = key.split('@').next().unwrap_or_default();
@@ -82,6 +85,7 @@ impl LostTails {
         let tail = self.declared.entry(key).or_insert_with(shared);
         tail.index = index;
         tail.is_complete |= is_last;
+        tail.takeover = takeover.unwrap_or(tail.takeover);
         tail.ends.extend(ends.into_iter().map(|(id, end)| ((topic.clone(), id), end)));
     }
 

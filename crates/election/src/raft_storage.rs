@@ -71,6 +71,9 @@ pub struct PersistentState {
     pub(crate) starts: u64,
     /// The highest term that the group may have used between its backup and its restore, or 0.
     pub(crate) used_term: u64,
+    /// The term and the broker's commit point with which this member last accepted a loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) accepted_loss: Option<(u64, u64)>,
     /// The outdated state of a restored member, until the member receives a decision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<PersistentState>>,
@@ -105,6 +108,11 @@ impl PersistentState {
 
     pub(crate) fn counters(&self, process: u64) -> Counters {
         Counters { process, starts: self.starts, raft_term: self.term, applied: self.applied }
+    }
+
+    /// Records the broker's commit point, if it is known, in the state that accepts a loss.
+    pub fn record_commit_point(&mut self, offset: Option<u64>) {
+        self.accepted_loss = offset.map(|offset| (self.decision.term, offset));
     }
 
     pub(crate) fn last(&self) -> u64 {

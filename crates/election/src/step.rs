@@ -243,6 +243,12 @@ impl Election {
         Ok(state)
     }
 
+    /// Returns the term and the offset of [`PersistentState::record_commit_point`].
+    #[must_use]
+    pub fn accepted_loss(&self) -> Option<(u64, u64)> {
+        self.raft.store().accepted_loss
+    }
+
     fn accept_loss(&mut self, state: PersistentState) {
         tracing::warn!(
             "an operator accepted the loss of the quorum; this member continues as the only voter"

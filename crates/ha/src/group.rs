@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use election::epochs::Epochs;
+use election::epochs::{Epochs, PROMOTION};
 use election::identity::Provenance;
 use election::startup::{Evidence, StoreMode, assess};
 use election::{BrokerStatus, LogPosition, Voter};
@@ -127,7 +127,7 @@ impl Ha {
     }
 
     /// Applies election results. Requests a broker restart when this member gains or loses
-    /// leadership.
+    /// leadership, or accepts a loss as a leader, because only a new role records the lost tail.
     pub(crate) async fn watch_election(self, election: Election) {
         while !self.0.ended.is_stopped() {
             let count = election.decisions();
@@ -135,7 +135,9 @@ impl Ha {
             let own_term = self.0.replicas.leader_term();
             let is_other = leader.is_some_and(|(id, _)| id != election.id());
             let was_removed = election.refusal().is_some();
+            let takeover = |term: u64| Epochs::of_term(term) / PROMOTION;
             if own_term.is_some_and(|own| own < term) && is_other
+                || own_term.is_some_and(|own| takeover(own) < takeover(term))
                 || own_term.is_some() && was_removed
                 || own_term.is_none() && election.is_chosen()
             {

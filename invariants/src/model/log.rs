@@ -246,15 +246,6 @@ impl<'a> Log<'a> {
         self.ledger.sites().filter(|sites| sites.broker == self.name)
     }
 
-    /// Returns true if a site wrote the record just before it was taken over, and has not acknowledged it
-    /// to `sent`. A later leader of that site may have given consumers another record at its offset.
-    pub(crate) fn is_revived(&self, written: &Written, sent: &Sent) -> bool {
-        let writer = &self.broker.copies[written.copies[0].replica].node;
-        self.sites().is_some()
-            && self.is_detached(writer, written.at_ms())
-            && self.sent(sent).is_none_or(|acknowledged| acknowledged.index != written.index)
-    }
-
     pub(crate) fn has_pool(&self) -> bool {
         self.broker.copies.iter().any(|replica| replica.commit_ms.is_some())
     }

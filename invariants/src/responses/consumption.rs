@@ -86,7 +86,6 @@ impl<'a> Groups<'a> {
             || self.sent_back.contains(&(group, id, topic, offset))
             || log.records_of(id).any(|it| it.record.topic.strip_prefix("%DLQ%") == Some(group))
             || log.is_trimmed(written, at_ms)
-            || model.history.sent(id).is_some_and(|sent| log.is_revived(written, sent))
             || model.history.is_reset_past(group, (topic, written.record.queue_id), offset)
     }
 }
@@ -96,8 +95,7 @@ const AT_LEAST_ONCE: Claim = Claim {
     sentence: "When the groups have drained, each has processed or sent back every matching \
                message in the log that was sent after it subscribed.",
     source: "at-least-once delivery; Jepsen's unseen; RocketMQ #7927, #8158",
-    limits: "Retention and offset resets release a group from a message. So does a takeover, if the \
-             lost site has not acknowledged the message.",
+    limits: "Retention and offset resets release a group from a message.",
 };
 
 fn every_message_is_processed(model: &Model<'_>, found: &mut Found) {

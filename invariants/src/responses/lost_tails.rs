@@ -7,6 +7,7 @@ use crate::invariant::{Claim, Found, Rule};
 use crate::ledger::{Fault, Ledger};
 use crate::lost_tail::LostTail;
 use crate::model::{Cause, Model, Written};
+use crate::promise::Replication;
 
 pub(super) const RULES: &[Rule] = &[Rule(&TRUE_ENDS, lost_tail_is_true)];
 
@@ -16,8 +17,9 @@ const TRUE_ENDS: Claim = Claim {
                with the ends that its queues had when its role began.",
     source: "docs/internals/lost-tails.md, After a lost tail",
     limits: "After a detachment or a returned tail, the ends are those at which the logs \
-             diverged. A promotion that loses a delivered message needs a record, and C3 checks that no \
-             other record is missing.",
+             diverged. After `accept-loss`, they are those at the survivor's commit point, which can \
+             be any earlier record. A promotion that loses a delivered message needs a record, and C3 \
+             checks that no other record is missing.",
 };
 
 /// Returns the log offset at which the role of a declaration's writer began.
@@ -63,11 +65,42 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
                 || written.record.address < model.released_to(node, at_ms)
         };
         let is_fork = |fork| find_wrong_end(tail, &path, deleted, fork, is_gone).is_none();
-        found.check(problem.is_none() || log.forks(&path).into_iter().any(is_fork), [], || {
+        // The ends of an interrupted declaration do not show whether it follows a takeover.
+        let has_commit_point = log.broker.replication == Replication::Raft
+            && (is_first_after_takeover(model.ledger, name, tail, &path) || !tail.is_complete);
+        let is_true = problem.is_none()
+            || log.forks(&path).into_iter().any(is_fork)
+            || has_commit_point && find_last_records(tail, &path, role_start).any(is_fork);
+        found.check(is_true, [], || {
             format!("{node} recorded {}", problem.clone().unwrap_or_default())
         });
     }
     failover_is_recorded(model, found);
+}
+
+/// Returns true if `tail` is the first declaration in `path` since a takeover, or repeats that declaration.
+fn is_first_after_takeover(
+    ledger: &Ledger,
+    name: &str,
+    tail: &LostTail,
+    path: &[&Written],
+) -> bool {
+    let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
+    let declared = ledger.lost_tails.declared.iter();
+    let own = declared.filter(|((broker, ..), _)| broker == name).map(|(_, other)| other);
+    let mut earlier =
+        own.filter(|other| other.takeover == tail.takeover && is_on_path(other.index));
+    tail.takeover != 0 && earlier.all(|other| other.ends == tail.ends)
+}
+
+/// Returns the log offsets before `until` at which a queue reaches its recorded end, and the log's start.
+fn find_last_records(tail: &LostTail, path: &[&Written], until: u64) -> impl Iterator<Item = u64> {
+    let is_last = |record: &&Record| {
+        let recorded = tail.ends.get(&(record.topic.clone(), record.queue_id));
+        record.is_queued() && recorded == Some(&(record.queue_offset + 1))
+    };
+    let last = path.iter().map(|written| &written.record).filter(is_last);
+    last.map(|record| record.span().end).filter(move |end| *end <= until).chain([0])
 }
 
 /// Returns true if a purge in `path` has deleted the message of `record`.

@@ -8,13 +8,14 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use serde_json::json;
-use sim::fault::lost_files;
+use sim::fault::{lost_files, partition};
 use store::FlushMode;
 
 use crate::failover::{self, Cluster};
 use crate::members::heartbeat;
 use crate::scene::{
     Pulled, SECOND, Scene, TOPIC, commit_header, config, pull_header, run, send_header,
+    send_request,
 };
 
 const NEW: [&str; 4] = ["new 1", "new 2", "new 3", "new 4"];
@@ -54,6 +55,13 @@ async fn lose_tail(cluster: &Cluster, config: BrokerConfig) {
     cluster.control.sleep(20 * SECOND).await;
 }
 
+async fn accept_loss(cluster: &Cluster, at: usize) {
+    let change = ChangeMembersRequestHeader { change: "acceptLoss".into(), ..Default::default() };
+    let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &change);
+    assert_eq!(cluster.code(at, accept).await, Some(ResponseCode::SUCCESS));
+    cluster.control.sleep(10 * SECOND).await;
+}
+
 async fn assert_nothing_is_skipped(cluster: &Cluster) {
     for body in NEW {
         cluster.send(1, body).await;
@@ -84,11 +92,7 @@ fn consumer_that_is_ahead_after_accept_loss_skips_nothing_under_any_later_leader
         (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
         cluster.lead(0).await;
         lose_tail(&cluster, cluster.member(1)).await;
-        let change =
-            ChangeMembersRequestHeader { change: "acceptLoss".into(), ..Default::default() };
-        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &change);
-        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
-        cluster.control.sleep(10 * SECOND).await;
+        accept_loss(&cluster, 1).await;
         assert_nothing_is_skipped(&cluster).await;
         for (group, offset) in [("CG", 3), ("stalled", 2)] {
             let committing = PullMessageRequestHeader {
@@ -108,6 +112,26 @@ fn consumer_that_is_ahead_after_accept_loss_skips_nothing_under_any_later_leader
         assert_eq!(moved_to(pull(&cluster, 0, "late", 3).await), Some(1));
         assert_eq!(moved_to(pull(&cluster, 0, "CG", 3).await), None);
         assert_eq!(moved_to(pull(&cluster, 0, "stalled", 4).await), Some(2));
+    });
+}
+
+#[test]
+fn consumer_skips_no_uncommitted_message_that_accept_loss_has_kept() {
+    failover::run(2, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "old").await;
+        for other in 1..3 {
+            partition::both_ways(&cluster.control, &cluster.node(0), &cluster.node(other));
+        }
+        cluster.request(0, send_request(&send_header(""), "uncommitted")).await;
+        cluster.lead(1).await;
+        cluster.send(1, "lost").await;
+        assert_eq!(cluster.read(1, 0).await, ["old", "lost"]);
+        (1..3).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        accept_loss(&cluster, 0).await;
+        assert_eq!(moved_to(pull(&cluster, 0, "CG", 2).await), Some(1));
+        assert_eq!(cluster.read(0, 1).await, ["uncommitted"]);
     });
 }
 

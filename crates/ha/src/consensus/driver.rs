@@ -97,10 +97,14 @@ impl Driver {
     }
 
     async fn persist_loss(&self, site: Option<Vec<u64>>) -> Result<Input, String> {
-        let state = match site {
+        let mut state = match site {
             Some(site) => self.core.state_after_takeover(&site)?,
             None => self.core.state_after_loss()?,
         };
+        // A broker that is detached, is starting or has lost its checkpoint knows no commit point.
+        let broker = self.now().broker;
+        let is_known = broker.commit_point > broker.log_start;
+        state.record_commit_point(is_known.then_some(broker.commit_point));
         self.persist(&state, false).await.map_err(|error| error.to_string())?;
         Ok(Input::LossAccepted(state))
     }
@@ -126,6 +130,7 @@ impl Driver {
                             state.deposed_at = Some(handle.0.handles.clock.monotonic());
                         }
                         (state.decision, state.led) = (decision, led);
+                        state.accepted_loss = self.core.accepted_loss();
                     }
                     Output::Announce => {
                         handle.notify();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use election::epochs::Epochs;
+use election::epochs::{Epochs, PROMOTION};
 use election::identity::Provenance;
 use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage, Voter};
 use protocol::replication::{Member, Standing};
@@ -108,6 +108,8 @@ pub(super) struct State {
     /// When the latest write of the election file ended, if that write was slow.
     pub(super) saved_slowly_at: Option<Monotonic>,
     pub(super) may_lack_tail: bool,
+    /// The term and the broker's commit point with which this member last accepted a loss.
+    pub(super) accepted_loss: Option<(u64, u64)>,
     /// See [`BrokerStatus::paused_term`].
     pub(super) paused_term: Option<u64>,
     /// When this member last learned that its term as the leader had ended.
@@ -164,6 +166,12 @@ impl Election {
     /// Returns true if `id` is a member of the replica group, in any role.
     pub fn knows(&self, id: u64) -> bool {
         self.state().decision.members.all.contains_key(&id)
+    }
+
+    /// Returns true if member `id` is a learner that is not becoming a voter.
+    pub(crate) fn is_learner(&self, id: u64) -> bool {
+        let state = self.state();
+        state.decision.members.all.get(&id).is_some_and(|peer| peer.standing == Standing::Learner)
     }
 
     /// Returns the other members and the time since each one last reported.
@@ -381,6 +389,14 @@ impl Election {
     /// See [`Election::accept_loss`].
     pub async fn take_over(&self, site: Vec<u64>) -> Result<(), String> {
         self.continue_alone(Some(site)).await
+    }
+
+    /// Returns the commit point that this member knew when it accepted the loss that has led to
+    /// `epoch`. The lost members may have replaced the later records with others.
+    #[must_use]
+    pub fn commit_point_at_loss(&self, epoch: u64) -> Option<u64> {
+        let (term, commit_point) = self.state().accepted_loss?;
+        (Epochs::of_term(term) / PROMOTION == epoch / PROMOTION).then_some(commit_point)
     }
 
     async fn continue_alone(&self, site: Option<Vec<u64>>) -> Result<(), String> {

@@ -13,7 +13,7 @@ use crate::commit::{Exemption, StateLog};
 use crate::log::Replica;
 
 /// The backoff after a record was rejected.
-pub(super) const BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of queues in one change, which must fit into the smallest record.
 const STAGED_MAX: usize = 16;
 
@@ -37,6 +37,9 @@ pub(crate) struct LostTail {
     pub(super) ends: QueueTable,
     /// The last valid commits, if consumers may have offsets from another log.
     pub(super) commits: QueueTable,
+    /// The start of the uncommitted records that `ends` still include, after `accept-loss`. Consumers
+    /// may have received other messages at their offsets.
+    pub(super) uncommitted_from: Option<u64>,
 }
 
 /// Returns a number that changes with every promotion and `accept-loss`, because both make the epoch
@@ -74,11 +77,32 @@ impl LostTail {
             "the log may have lost its tail; consumers that are ahead will be moved back"
         );
         let loss = replica.role_start.max(recorded.latest().unwrap_or(0)) + 1;
-        Some(Self { loss, takeover, ends, commits: QueueTable::default() })
+        let ha = replica.ha.as_ref().filter(|_| has_taken_over);
+        let commit_point = ha.and_then(|ha| ha.election()?.commit_point_at_loss(ha.epoch()));
+        let uncommitted_from = commit_point.filter(|offset| *offset < replica.role_start);
+        Some(Self { loss, takeover, ends, commits: QueueTable::default(), uncommitted_from })
+    }
+
+    /// Returns this loss with the queue ends at log offset `end`.
+    pub(super) async fn ending_at(&self, replica: &Replica, end: u64) -> Self {
+        Self { loss: self.loss, takeover: self.takeover, ..Self::of_fork(replica, end).await }
     }
 
     /// Returns the loss of the messages that another store has received from log offset `fork` on.
-    pub(super) async fn of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
+    /// Retries until it can read the queues.
+    pub(super) async fn of_fork(replica: &Replica, fork: u64) -> Self {
+        loop {
+            match Self::try_of_fork(replica, fork).await {
+                Ok(tail) => return tail,
+                Err(error) => {
+                    tracing::warn!(fork, %error, "failed to read the queue ends; retrying");
+                }
+            }
+            replica.clock.sleep(BACKOFF).await;
+        }
+    }
+
+    async fn try_of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
         replica.store.expedite_dispatch(fork);
         replica.store.dispatched().wait(fork).await.map_err(std::io::Error::other)?;
         let mut ends = QueueTable::default();
@@ -90,7 +114,8 @@ impl LostTail {
         }
         let recorded = &replica.state().lost_tails;
         let loss = fork.max(recorded.latest().unwrap_or(0)) + 1;
-        Ok(Self { loss, takeover: recorded.takeover(), ends, commits: QueueTable::default() })
+        let takeover = recorded.takeover();
+        Ok(Self { loss, takeover, ends, commits: QueueTable::default(), uncommitted_from: None })
     }
 
     /// Trusts each group only up to its offset in `committed`.

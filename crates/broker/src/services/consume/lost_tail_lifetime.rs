@@ -5,7 +5,7 @@ use std::time::Duration;
 use runtime::sync::{Either, race};
 use state::{Change, GroupOffset, TailChange, TailNote};
 
-use super::lost_tail::{BACKOFF, LostTail, consumed_offset};
+use super::lost_tail::{LostTail, consumed_offset};
 use super::rewinds::Rewinds;
 use crate::base::Refusal;
 use crate::base::finding::Finding;
@@ -31,11 +31,11 @@ pub(crate) async fn maintain(rewinds: &Rewinds, log: &StateLog, reports: &LogRep
                     "a replica has served other messages; consumers will be moved back to where it diverged"
                 );
                 fork_count += 1;
-                loss_from(log, fork).await
+                LostTail::of_fork(log, fork).await
             }
             Either::Left(Either::Right(replacement)) => {
                 tracing::warn!("the log was replaced; consumers that are ahead will be moved back");
-                let mut tail = loss_from(log, log.role_start).await;
+                let mut tail = LostTail::of_fork(log, log.role_start).await;
                 if let Replacement::Returned(committed) = replacement {
                     tail.limit_to(&committed, &log.state());
                 }
@@ -56,16 +56,6 @@ async fn wait_for_fork(replica: &Replica, index: usize) -> u64 {
     match &replica.ha {
         Some(ha) => ha.wait_for_fork(index).await,
         None => std::future::pending().await,
-    }
-}
-
-async fn loss_from(replica: &Replica, fork: u64) -> LostTail {
-    loop {
-        match LostTail::of_fork(replica, fork).await {
-            Ok(tail) => return tail,
-            Err(error) => tracing::warn!(fork, %error, "failed to read the queue ends; retrying"),
-        }
-        replica.clock.sleep(BACKOFF).await;
     }
 }
 

@@ -103,6 +103,11 @@ impl Rewinds {
 
     /// Appends this leader's loss, if any, and the consumers that resume meanwhile. Cancel safe.
     pub(crate) async fn record_loss(&self, log: &StateLog) {
+        if let Some(tail) = self.unrecorded.load_full()
+            && let Some(end) = tail.uncommitted_from
+        {
+            self.add_loss(tail.ending_at(log, end).await);
+        }
         let Some(tail) = self.unrecorded.load_full() else { return };
         tail.record(log).await;
         self.unrecorded.store(None);
