@@ -128,14 +128,30 @@ impl<'a, 'run> Group<'a, 'run> {
 
     /// Waits until the site of the `targets` is in sync, so that a planned switch to it could begin.
     pub(super) async fn await_sync(&self, targets: &[Node]) -> Step {
+        self.await_plan(targets, 0).await
+    }
+
+    /// Waits until the formerly active site is a standby in sync. While no node of the new site runs, the
+    /// old site elects a leader of its own.
+    pub(super) async fn await_return(&self) -> Step {
+        self.await_plan(&self.active, self.active.len()).await
+    }
+
+    /// Waits until a switch to the `targets` could begin, and would promote at least `promoted_min`.
+    async fn await_plan(&self, targets: &[Node], promoted_min: usize) -> Step {
         let prepare = self.switch_to(targets);
         let attempt = async || {
-            self.operator
+            let plans = self
+                .operator
                 .run(&|client| {
                     let switch = prepare(&client);
-                    Box::pin(async move { Ok(switch.plan().await.map(drop)?) })
+                    Box::pin(async move { Ok(switch.plan().await?) })
                 })
-                .await
+                .await?;
+            match plans[0].promoted.len() >= promoted_min {
+                true => Ok(()),
+                false => Err("the site still has voters".to_owned()),
+            }
         };
         match self.repeat(attempt).await {
             Err(error) if !is_trimmed(&error) => {

@@ -57,8 +57,7 @@ async fn lose_and_return(group: &Group<'_, '_>, keeps_running: bool) -> Step {
         }
     }
     operator.log(&group.active[0], "returns");
-    let returned = group.await_sync(&group.active).await;
-    operator.director().record_edits_of_lost_site(&group.active, &group.standby);
+    let returned = group.await_return().await;
     let from_ms = first_unreplicated_ms(group);
     for node in &group.active {
         operator.director().observer.site_returned(node.name(), from_ms);
