@@ -15,7 +15,7 @@ use protocol::header::{
     QueryDataVersionResponseHeader, RegisterBrokerRequestHeader, RegisterBrokerResponseHeader,
     UnregisterBrokerRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
-use protocol::known_brokers::{DECOMMISSIONED_FIELD, LOG_FIELD, LOGS};
+use protocol::known_brokers::{DECOMMISSIONED_FIELD, LOG_FIELD, LOGS, MEMBERS_FIELD};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use sim::{Node, World};
@@ -137,6 +137,27 @@ fn a_broker_is_routed_to_until_its_process_dies() {
             assert_eq!(client.route("TopicA").await, None, "seed {seed}");
         });
     }
+}
+
+#[test]
+fn no_route_leads_to_a_standby_even_if_only_the_standby_is_registered() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _namesrv = fixture.start().await;
+        let (leader, standby) = (fixture.broker(), fixture.client());
+        let mut request = registration(0, BROKER);
+        request.ext_fields.insert(MEMBERS_FIELD, "1,2,3");
+        leader.call(request).await;
+        standby.register(4, "10.0.1.2:10911").await;
+        let route = standby.route("TopicA").await.unwrap();
+        assert_eq!(Vec::from_iter(route.broker_datas[0].broker_addrs.values()), [BROKER]);
+
+        fixture.world.kill(&fixture.broker);
+        fixture.world.sleep(Duration::from_secs(2)).await;
+        let header = GetRouteInfoRequestHeader { topic: "TopicA".into(), ..Default::default() };
+        let request = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
+        assert_eq!(standby.call(request).await.response_code(), ResponseCode::SYSTEM_ERROR);
+    });
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use hotfire_client::{MemberChange, choose_successor};
+use hotfire_client::{ClientError, MemberChange, choose_successor};
+use protocol::ResponseCode;
 use protocol::replication::{FullStatus, Standing};
 use serde_json::json;
 use text::grouped;
@@ -408,10 +409,29 @@ pub(crate) async fn await_member(
         listing.is_some_and(|(_, standing)| member.is_learner || standing == Standing::Member)
             && own.is_some_and(|status| status.defect.is_none() && status.trouble.is_none())
     };
-    match wait_until(tool, broker, has_caught_up, within).await {
+    match wait_until(tool, broker, has_caught_up, within).await
+        && await_accounts(tool, broker, member.number, within).await
+    {
         true => Ok(()),
         false => Err(Failure::new(format!("{} has not caught up yet", name(member.number)))),
     }
+}
+
+/// Waits while a new member refuses requests because it lacks the current accounts. Returns false on timeout.
+async fn await_accounts(tool: &Tool, broker: &str, number: u64, within: Duration) -> bool {
+    let clock = &tool.runtime.clock;
+    let began = clock.monotonic();
+    while clock.monotonic().since(began) < within {
+        let row = members(tool, broker).await.ok().and_then(|(_, mut rows)| rows.remove(&number));
+        if let Some(status) = row.and_then(|row| row.status) {
+            match tool.client.admin().accounts_at(&status.address).await {
+                Err(ClientError::Refused { code: ResponseCode::SERVICE_NOT_AVAILABLE, .. }) => {}
+                _ => return true,
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    false
 }
 
 /// Removes a replica from its replica group.

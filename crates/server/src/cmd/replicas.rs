@@ -177,13 +177,22 @@ pub(super) fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
             (row.standing, row.silent_ms) = (member.standing, member.silent_ms);
         }
     }
-    for status in all {
+    for status in all.iter().copied() {
         let Some(number) = status.number else { continue };
         let row = rows.entry(number).or_default();
         // In older versions, only a replica's peers report its standing.
         row.is_known |= statuses().count() == 1;
         row.standing = row.standing.or(status.standing);
         (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
+    }
+    // A node that has not been added yet reports itself and its other new peers as voters.
+    if let Some(leader) = all.last().filter(|status| status.leads) {
+        let is_listed = |number: u64| {
+            leader.number == Some(number) || leader.members.iter().any(|it| it.id == number)
+        };
+        for (_, row) in rows.iter_mut().filter(|(number, _)| !is_listed(**number)) {
+            (row.standing, row.is_known) = (None, false);
+        }
     }
     rows
 }
@@ -365,6 +374,23 @@ mod tests {
     use protocol::replication::NO_QUORUM;
 
     use super::*;
+
+    #[test]
+    fn a_node_that_the_leader_does_not_list_is_no_member() {
+        let status = |number: u64, peers: &[u64]| {
+            let peer = |id| json!({ "id": id, "address": "a:2", "standing": "member" });
+            let fields = json!({
+                "id": 0, "address": "a:1", "sync": true, "epoch": 0, "end": 0, "replicas": [],
+                "number": number, "leads": number == 1, "standing": "member",
+                "members": Vec::from_iter(peers.iter().map(peer)),
+            });
+            let broker = Member { name: "a".into(), id: 0, address: "a:1".into() };
+            (broker, Ok(serde_json::from_value(fields).unwrap()))
+        };
+        let rows = rows(&[status(1, &[2]), status(3, &[1, 2, 4])]);
+        let members = rows.iter().filter(|(_, row)| row.standing.is_some());
+        assert_eq!(Vec::from_iter(members.map(|(number, _)| *number)), [1, 2]);
+    }
 
     #[test]
     fn only_an_elected_leader_without_a_quorum_is_listed_as_no_quorum() {
