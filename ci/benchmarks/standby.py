@@ -121,6 +121,7 @@ def start_client(cluster: Cluster) -> Client:
     """Starts a Java application with TLS and an account, which uses the gateway at `west`."""
     secret = (cluster.directory / "operator/operator.secret").read_text().strip()
     os.environ.update(FAILOVER_ACCOUNT=f"operator:{secret}", JDK_JAVA_OPTIONS="-Dtls.enable=true")
+    os.environ["FAILOVER_ACCEPTS_LOSS"] = "1"
     execute("topic", "create", "Pauses", "--queues", 4, "--context", cluster.name)
     return Client(cluster.deployment, CLIENT, f"{cluster.sites.west.source}:9880", "Pauses")
 

@@ -32,6 +32,9 @@ const CREDIT_MAX: Duration = Duration::from_millis(2);
 /// How long the master waits for new records to carry an advanced commit point before it sends a
 /// heartbeat instead.
 const COMMIT_POINT_DELAY: Duration = Duration::from_millis(5);
+/// How long new records accumulate for a learner. No send waits for a learner, and small batches would
+/// cost the leader as much CPU time as those of a voter.
+const LEARNER_BATCH_DELAY: Duration = Duration::from_millis(20);
 
 static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
@@ -460,6 +463,9 @@ impl Ha {
                 () = committed => {}
                 () = shared.sealed.stopped(), if !is_sealed => {}
                 () = clock.sleep(IDLE_INTERVAL) => {}
+            }
+            if self.election().is_some_and(|election| election.is_learner(hello.id as u64)) {
+                clock.sleep(LEARNER_BATCH_DELAY).await;
             }
         }
     }

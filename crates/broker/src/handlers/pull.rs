@@ -160,6 +160,7 @@ async fn rewind(
         target,
         "moved a consumer back after a lost tail"
     );
+    cx.clients.notify_after_move(group, cx.clock.monotonic());
     let offsets = PullMessageResponseHeader {
         next_begin_offset: target,
         min_offset: first,

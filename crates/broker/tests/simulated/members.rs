@@ -73,6 +73,25 @@ impl Notifications {
 }
 
 #[test]
+fn consumer_that_is_moved_back_is_notified_once_it_has_released_the_queue() {
+    run(21, config(FlushMode::Async), async |scene| {
+        scene.send("old").await;
+        scene.control.sleep(15 * SECOND).await;
+        let _broker = scene.power_cycle().await;
+        let notifications = Arc::new(Notifications::default());
+        let consumer = scene.serving_client(notifications.clone());
+        beat(&consumer, "a").await;
+        scene.control.sleep(SECOND).await;
+        notifications.take();
+        assert_eq!(consumer.pull(3).await.code, ResponseCode::PULL_OFFSET_MOVED);
+        scene.control.sleep(10 * SECOND).await;
+        assert_eq!(notifications.take(), [0; 0]);
+        scene.control.sleep(SECOND).await;
+        assert_eq!(notifications.take(), [40]);
+    });
+}
+
+#[test]
 fn consumers_are_listed_and_notified_of_membership_changes() {
     run(21, config(FlushMode::Async), async |scene| {
         let told = Arc::new(Notifications::default());

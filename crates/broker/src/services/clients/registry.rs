@@ -25,6 +25,9 @@ use crate::services::clients::software::Software;
 const IMMEDIATE_NOTIFY_MAX: usize = 32;
 /// The interval within which the membership changes of a larger group share one notification.
 const NOTIFY_INTERVAL: Duration = Duration::from_millis(250);
+/// The delay of the notification for a consumer that was moved. A Java 4.x consumer releases the queue
+/// 10 s after the move, and acquires it again only in its next rebalance.
+const MOVE_NOTIFY_DELAY: Duration = Duration::from_millis(10_500);
 
 /// A way to identify the producer of a message.
 #[derive(Clone, Copy)]
@@ -49,7 +52,9 @@ pub(crate) struct ClientRegistry {
     producers: Mutex<Producers>,
     /// The large groups whose rebalance notification is pending.
     deferred: Mutex<BTreeSet<String>>,
-    /// Signaled when a group is added to `deferred`.
+    /// The groups with a moved consumer, and the times of their notifications.
+    moved: Mutex<BTreeSet<(String, Monotonic)>>,
+    /// Signaled when a group is added to `deferred` or `moved`.
     has_deferred: Notify,
     pub(crate) namespaces: Namespaces,
 }
@@ -96,14 +101,32 @@ impl ClientRegistry {
         self.has_deferred.notify_one();
     }
 
-    /// Sends the pending notifications of large groups until the future is dropped. Cancel safe.
+    /// Schedules a rebalance notification for a group whose consumer has received PULL_OFFSET_MOVED.
+    pub(crate) fn notify_after_move(&self, group: &str, now: Monotonic) {
+        if !self.consumers().is_online(group) {
+            return;
+        }
+        let after = |delay| (group.to_owned(), now + delay);
+        let (earliest, due) =
+            (after(MOVE_NOTIFY_DELAY - NOTIFY_INTERVAL), after(MOVE_NOTIFY_DELAY));
+        let mut moved = self.moved.lock();
+        if moved.range(&earliest..=&due).next().is_none() {
+            moved.insert(due);
+            self.has_deferred.notify_one();
+        }
+    }
+
+    /// Sends the pending notifications until the future is dropped. Cancel safe.
     pub(crate) async fn send_deferred_notifications(&self, clock: &Clock) {
         loop {
-            while self.deferred.lock().is_empty() {
+            while self.deferred.lock().is_empty() && self.moved.lock().is_empty() {
                 self.has_deferred.notified().await;
             }
             clock.sleep(NOTIFY_INTERVAL).await;
-            let groups = std::mem::take(&mut *self.deferred.lock());
+            let mut groups = std::mem::take(&mut *self.deferred.lock());
+            let now = clock.monotonic();
+            let is_due = |(_, due): &(String, Monotonic)| *due <= now;
+            groups.extend(self.moved.lock().extract_if(.., is_due).map(|(group, _)| group));
             groups.iter().for_each(|group| self.send_notification(group));
         }
     }

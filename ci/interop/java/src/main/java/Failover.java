@@ -32,7 +32,8 @@ import org.apache.rocketmq.remoting.RPCHook;
  * acknowledged messages were lost or stored twice.
  *
  * If KEYED is set, it sends every 50 ms, chooses the queue by key, and does not retry. ROUTE_POLL sets the interval of
- * route refreshes in ms. FAILOVER_ACCOUNT is an access key and its secret, separated by a colon.
+ * route refreshes in ms. FAILOVER_ACCOUNT is an access key and its secret, separated by a colon. If FAILOVER_ACCEPTS_LOSS
+ * is set, it does not wait for a message whose offset the only broker has given to a later message.
  */
 public class Failover {
     static final AtomicLong last = new AtomicLong(System.nanoTime());
@@ -43,6 +44,20 @@ public class Failover {
     /** The send time of each message that is neither consumed nor failed. */
     static final Map<String, Long> pending = new ConcurrentHashMap<>();
     static final Map<Long, String> queueOfKey = new ConcurrentHashMap<>();
+    static final Set<String> acknowledged = ConcurrentHashMap.newKeySet();
+    static final boolean acceptsLoss = System.getenv("FAILOVER_ACCEPTS_LOSS") != null;
+    /** The message that was last acknowledged or consumed at each queue offset. */
+    static final Map<String, String> bodyAtOffset = new ConcurrentHashMap<>();
+    static final AtomicLong replaced = new AtomicLong();
+
+    /** Stops waiting for an earlier message at the same offset, if losses are accepted. */
+    static void recordOffset(int queueId, long offset, String body) {
+        String earlier = acceptsLoss ? bodyAtOffset.put(queueId + ":" + offset, body) : null;
+        if (earlier != null && !earlier.equals(body) && acknowledged.remove(earlier)) {
+            pending.remove(earlier);
+            replaced.incrementAndGet();
+        }
+    }
 
     static void recordDelay(Long sentAt) {
         if (sentAt != null) {
@@ -68,7 +83,6 @@ public class Failover {
     public static void main(String[] args) throws Exception {
         boolean keyed = System.getenv("KEYED") != null;
         int routePoll = Integer.parseInt(System.getenv().getOrDefault("ROUTE_POLL", "30000"));
-        Set<String> acknowledged = ConcurrentHashMap.newKeySet();
         Map<String, Set<String>> offsets = new ConcurrentHashMap<>();
         String[] account = System.getenv().getOrDefault("FAILOVER_ACCOUNT", "").split(":", 2);
         RPCHook signer = account.length == 2 ? new AclClientRPCHook(new SessionCredentials(account[0], account[1])) : null;
@@ -82,6 +96,8 @@ public class Failover {
                 .computeIfAbsent(new String(message.getBody(), StandardCharsets.UTF_8), body -> ConcurrentHashMap.newKeySet())
                 .add(message.getQueueId() + ":" + message.getQueueOffset()));
             messages.forEach(message -> recordDelay(pending.remove(new String(message.getBody(), StandardCharsets.UTF_8))));
+            messages.forEach(message ->
+                recordOffset(message.getQueueId(), message.getQueueOffset(), new String(message.getBody(), StandardCharsets.UTF_8)));
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         DefaultMQProducer producer = new DefaultMQProducer("failover" + args[2], signer);
@@ -101,6 +117,7 @@ public class Failover {
                 SendResult result = keyed ? sendKeyed(producer, message, number % 100) : producer.send(message);
                 if (result.getSendStatus() == SendStatus.SEND_OK) {
                     acknowledged.add(body);
+                    recordOffset(result.getMessageQueue().getQueueId(), result.getQueueOffset(), body);
                     long now = System.nanoTime();
                     gap.accumulateAndGet(sinceLast(now), Math::max);
                     last.accumulateAndGet(now, Math::max);
@@ -140,7 +157,8 @@ public class Failover {
         }
         long lost = acknowledged.stream().filter(body -> !offsets.containsKey(body)).count();
         long twice = offsets.values().stream().filter(at -> at.size() > 1).count();
-        System.out.println(acknowledged.size() + " acknowledged, " + lost + " of them not consumed, " + twice + " stored twice");
+        System.out.println(acknowledged.size() + " acknowledged, " + lost + " of them not consumed, " + twice + " stored twice"
+            + (acceptsLoss ? ", and " + replaced + " lost by takeovers" : ""));
         System.exit(lost == 0 && !acknowledged.isEmpty() ? 0 : 1);
     }
 }
