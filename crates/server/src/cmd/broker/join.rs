@@ -1,16 +1,22 @@
 //! `hotfire broker join`: gives a new broker the definitions of its cluster.
 
+use std::time::Duration;
+
 use clap::Args;
-use hotfire_client::{JoinAction, JoinStep};
+use hotfire_client::{ClientConfig, JoinAction, JoinStep};
 use serde_json::json;
 
 use super::scaling_failure::explain;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
+use crate::cmd::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::prompt::confirm;
 use crate::term::table::table;
+
+/// The timeout of each request. A busy RocketMQ broker needs several seconds to return its tables.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Arguments of `broker join`.
 #[derive(Debug, Args)]
@@ -40,7 +46,9 @@ pub(crate) struct JoinArgs {
 
 /// Prints the plan, and applies it after a confirmation.
 pub(super) async fn run(args: JoinArgs) -> Result<(), Failure> {
-    let session = AdminSession::start(&args.servers)?;
+    let configure =
+        |namesrv| ClientConfig { request_timeout: REQUEST_TIMEOUT, ..ClientConfig::new(namesrv) };
+    let session = AdminSession::new(Tool::start_with(args.servers.namesrv.clone(), configure)?);
     let result = join(&session, &args).await;
     session.finish(result.map(|()| String::new())).await
 }

@@ -32,7 +32,8 @@ impl AdminSession {
         Tool::start(servers.namesrv.clone()).map(Self::new)
     }
 
-    fn new(tool: Tool) -> Self {
+    /// Creates a session that uses the client of `tool`.
+    pub(crate) fn new(tool: Tool) -> Self {
         Self {
             admin: tool.client.admin(),
             tool,

@@ -76,9 +76,17 @@ fn open_runtime() -> Result<Runtime, Failure> {
 impl Tool {
     /// Creates the client. Connections are opened by the first request.
     pub(crate) fn start(namesrv: Option<String>) -> Result<Self, Failure> {
+        Self::start_with(namesrv, ClientConfig::new)
+    }
+
+    /// Like [`Tool::start`], with the configuration that `configure` creates from the name servers.
+    pub(crate) fn start_with(
+        namesrv: Option<String>,
+        configure: impl FnOnce(Vec<String>) -> ClientConfig,
+    ) -> Result<Self, Failure> {
         let mut runtime = open_runtime()?;
         tls::connect(&mut runtime)?;
-        Ok(Self::new(runtime, name_servers(namesrv)?, credentials()?))
+        Ok(Self::new(runtime, configure(name_servers(namesrv)?), credentials()?))
     }
 
     /// Creates a client for a second cluster. It uses only the settings of the context `name`, so that
@@ -91,13 +99,12 @@ impl Tool {
             tls::connect_with(&mut runtime, context.tls_config.as_deref())?;
         }
         let addresses = name_servers(Some(context.namesrv.clone()))?;
-        Ok(Self::new(runtime, addresses, context.credentials()))
+        Ok(Self::new(runtime, ClientConfig::new(addresses), context.credentials()))
     }
 
-    fn new(runtime: Runtime, addresses: Vec<String>, credentials: Option<Credentials>) -> Self {
-        let namesrv = addresses.join(";");
-        let config = ClientConfig { credentials, ..ClientConfig::new(addresses) };
-        let client = Client::start(&runtime, config);
+    fn new(runtime: Runtime, config: ClientConfig, credentials: Option<Credentials>) -> Self {
+        let namesrv = config.namesrv.join(";");
+        let client = Client::start(&runtime, ClientConfig { credentials, ..config });
         Self { runtime, client, namesrv }
     }
 
