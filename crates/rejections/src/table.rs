@@ -131,7 +131,7 @@ impl Rejections {
         );
         if is_abandoned && !streak.is_reported(now) {
             if let Some(suppressed) = self.abandonment_log.admit(now) {
-                tracing::info!(%peer, suppressed, "a client abandoned a TLS handshake: {reason}");
+                tracing::info!(%peer, suppressed, "a TLS handshake ended early: {reason}");
             }
             return;
         }
