@@ -15,6 +15,7 @@ PULL_MESSAGE = 11
 UPDATE_CONSUMER_OFFSET = 15
 UPDATE_AND_CREATE_TOPIC = 17
 HEART_BEAT = 34
+UNREGISTER_CLIENT = 35
 LOCK_BATCH_MQ = 41
 SET_QUOTA = 330_070
 # SUCCESS, PULL_NOT_FOUND and PULL_RETRY_IMMEDIATELY.
@@ -81,6 +82,10 @@ class Client:
             "subscriptionDataSet": [subscription],
         }
         self.call(HEART_BEAT, json.dumps({"clientID": self.id, "consumerDataSet": [consumer]}).encode())
+
+    def unsubscribe(self) -> None:
+        """Leaves the group. The broker could notice a closed connection only after a later request."""
+        self.call(UNREGISTER_CLIENT, clientID=self.id, consumerGroup=GROUP)
 
     def lock(self) -> None:
         queue = {"topic": TOPIC, "brokerName": "broker-a", "queueId": 0}
