@@ -118,10 +118,10 @@ impl Rejections {
         streak
     }
 
-    /// Counts a failed TLS handshake, and logs at most one warning every 10 s.
+    /// Counts a failed TLS handshake, and logs at most one warning every 10 s. An error of the kind
+    /// `ConnectionAborted` is only logged, because its address also completes handshakes.
     pub fn record_handshake(&self, now: Monotonic, peer: SocketAddr, error: &io::Error) {
         let reason = error.to_string();
-        let streak = self.add(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
         // A healthy client also abandons a handshake, if it exits at that moment.
         let is_abandoned = matches!(
             error.kind(),
@@ -129,13 +129,15 @@ impl Rejections {
                 | io::ErrorKind::ConnectionReset
                 | io::ErrorKind::BrokenPipe
         );
-        if is_abandoned && !streak.is_reported(now) {
+        let is_stray = error.kind() == io::ErrorKind::ConnectionAborted || {
+            let streak = self.add(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
+            is_abandoned && !streak.is_reported(now)
+        };
+        if is_stray {
             if let Some(suppressed) = self.abandonment_log.admit(now) {
                 tracing::info!(%peer, suppressed, "a TLS handshake ended early: {reason}");
             }
-            return;
-        }
-        if let Some(suppressed) = self.handshake_log.admit(now) {
+        } else if let Some(suppressed) = self.handshake_log.admit(now) {
             tracing::warn!(%peer, suppressed, "failed to complete a TLS handshake: {reason}");
         }
     }
@@ -255,6 +257,17 @@ mod tests {
             assert!(has_logged(&table.abandonment_log));
             assert_eq!(has_logged(&table.handshake_log), has_warned);
         }
+    }
+
+    #[test]
+    fn an_excused_handshake_is_logged_but_never_reported() {
+        let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        let table = Rejections::default();
+        for _ in 0..COUNT_MIN {
+            table.record_handshake(START, peer, &io::ErrorKind::ConnectionAborted.into());
+        }
+        assert!(table.abandonment_log.admit(START).is_none());
+        assert!(table.reports(START, |_, _| true).is_empty());
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! and can replace them at any time. New connections then use the new ones.
 
 mod authority;
+mod completions;
 mod decrypt;
 mod error;
 mod inspect;

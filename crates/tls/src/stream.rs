@@ -1,7 +1,7 @@
 //! A stream that is either TLS or plaintext.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -13,6 +13,7 @@ use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
+use crate::completions::Completions;
 use crate::material::{HTTP2, Mode, Prepared};
 
 /// The first byte of a TLS handshake. No RocketMQ request starts with it, nor does any other
@@ -36,6 +37,7 @@ enum State {
         stream: Stream,
         ready: Arc<Prepared>,
         is_open: bool,
+        completions: Completions,
     },
     Plain(Stream),
     Handshaking(Boxed<'static, io::Result<TlsStream<Replayed>>>),
@@ -45,11 +47,16 @@ enum State {
 
 impl MaybeTlsStream {
     /// Wraps an accepted connection. If `is_open` is true, plaintext is allowed in any mode.
-    pub(crate) fn accepted(stream: Stream, ready: Arc<Prepared>, is_open: bool) -> Self {
+    pub(crate) fn accepted(
+        stream: Stream,
+        ready: Arc<Prepared>,
+        is_open: bool,
+        completions: Completions,
+    ) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
         let state = match ready.mode {
             Mode::Disabled => State::Plain(stream),
-            _ => State::New { stream, ready, is_open },
+            _ => State::New { stream, ready, is_open, completions },
         };
         Self { state, local, peer, waiting: Vec::new() }
     }
@@ -76,7 +83,7 @@ impl MaybeTlsStream {
         let before = into.filled().len();
         ready!(Pin::new(stream).poll_read(context, into))?;
         let Some(first) = into.filled().get(before).copied() else { return Poll::Ready(Ok(())) };
-        let State::New { stream, ready, is_open } =
+        let State::New { stream, ready, is_open, completions } =
             std::mem::replace(&mut self.state, State::Ended)
         else {
             unreachable!("the state was checked above")
@@ -85,7 +92,12 @@ impl MaybeTlsStream {
             let read = into.filled()[before..].to_vec();
             into.set_filled(before);
             let handshake = accept(Replayed { read, at: 0, stream }, ready, is_open);
-            self.state = State::Handshaking(Box::pin(async { handshake.await.map_err(failed) }));
+            let peer = self.peer.ip();
+            self.state = State::Handshaking(Box::pin(async move {
+                let secure = handshake.await.map_err(|error| failed(error, peer, &completions))?;
+                completions.add(peer);
+                Ok(secure)
+            }));
         } else if ready.mode == Mode::Enforcing && !is_open {
             into.set_filled(before);
             let why = "rejected a plaintext connection: this server requires TLS";
@@ -185,14 +197,14 @@ async fn accept(
 
 /// Marks the error of an accepted connection's handshake. Some clients close the connection without
 /// an alert if they reject the certificate.
-fn failed(error: io::Error) -> io::Error {
-    match error.kind() {
-        kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
-            let cause = "the client abandoned the handshake, so it may not trust the certificate";
-            HandshakeError::into_io(kind, cause)
-        }
-        kind => HandshakeError::into_io(kind, error),
+fn failed(error: io::Error, peer: IpAddr, completions: &Completions) -> io::Error {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    let kind = error.kind();
+    if !matches!(kind, UnexpectedEof | ConnectionReset | BrokenPipe) {
+        return HandshakeError::into_io(kind, error);
     }
+    let cause = "the client abandoned the handshake, so it may not trust the certificate";
+    HandshakeError::into_io(if completions.take(peer) { ConnectionAborted } else { kind }, cause)
 }
 
 impl StreamBackend for MaybeTlsStream {

@@ -329,3 +329,34 @@ fn version_1_certificates_are_verified() {
         }
     });
 }
+
+#[test]
+fn each_completed_handshake_excuses_one_abandoned_handshake() {
+    run(1, |runtime| async move {
+        let client = ClientTls { identity: None, trusted: None };
+        let tls = Tls::new(&server(Mode::Enforcing), Some(&client)).unwrap();
+        let secure = tls.over(runtime.net.clone(), Vec::new());
+        let listener = secure.listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().to_string();
+        let plain = runtime.net.clone();
+        let clients = runtime.tasks.spawn("clients", async move {
+            // Without TLS, a client sends only the first byte of a handshake.
+            for net in [&plain, &secure, &plain, &plain] {
+                let mut stream = net.connect(&address, TIMEOUT).await.unwrap();
+                stream.write_all(&[0x16]).await.unwrap();
+                stream.shutdown().await.unwrap();
+                let _ = stream.read_to_end(&mut Vec::new()).await;
+            }
+        });
+        let mut are_excused = Vec::new();
+        for _ in 0..4 {
+            let mut stream = listener.accept().await.unwrap();
+            if let Err(error) = stream.read_to_end(&mut Vec::new()).await {
+                assert!(runtime::HandshakeError::is_source_of(&error), "{error}");
+                are_excused.push(error.kind() == io::ErrorKind::ConnectionAborted);
+            }
+        }
+        clients.join().await;
+        assert_eq!(are_excused, [false, true, false]);
+    });
+}
