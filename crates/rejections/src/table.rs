@@ -119,25 +119,27 @@ impl Rejections {
     }
 
     /// Counts a failed TLS handshake, and logs at most one warning every 10 s. An error of the kind
-    /// `ConnectionAborted` is only logged, because its address also completes handshakes.
+    /// `ConnectionAborted` only prolongs the streak, because its address also completes handshakes.
     pub fn record_handshake(&self, now: Monotonic, peer: SocketAddr, error: &io::Error) {
         let reason = error.to_string();
+        let count = u64::from(error.kind() != io::ErrorKind::ConnectionAborted);
+        let rejection = Rejection { count, ..Rejection::new(Cause::Handshake, peer.ip(), &reason) };
+        let streak = self.add(now, rejection);
         // A healthy client also abandons a handshake, if it exits at that moment.
         let is_abandoned = matches!(
             error.kind(),
             io::ErrorKind::UnexpectedEof
+                | io::ErrorKind::ConnectionAborted
                 | io::ErrorKind::ConnectionReset
                 | io::ErrorKind::BrokenPipe
         );
-        let is_stray = error.kind() == io::ErrorKind::ConnectionAborted || {
-            let streak = self.add(now, Rejection::new(Cause::Handshake, peer.ip(), &reason));
-            is_abandoned && !streak.is_reported(now)
-        };
-        if is_stray {
+        if is_abandoned && !streak.is_reported(now) {
             if let Some(suppressed) = self.abandonment_log.admit(now) {
                 tracing::info!(%peer, suppressed, "a TLS handshake ended early: {reason}");
             }
-        } else if let Some(suppressed) = self.handshake_log.admit(now) {
+            return;
+        }
+        if let Some(suppressed) = self.handshake_log.admit(now) {
             tracing::warn!(%peer, suppressed, "failed to complete a TLS handshake: {reason}");
         }
     }
@@ -260,14 +262,20 @@ mod tests {
     }
 
     #[test]
-    fn an_excused_handshake_is_logged_but_never_reported() {
+    fn an_excused_handshake_is_not_counted_but_prolongs_a_streak() {
+        use io::ErrorKind::{ConnectionAborted, UnexpectedEof};
         let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        let table = Rejections::default();
-        for _ in 0..COUNT_MIN {
-            table.record_handshake(START, peer, &io::ErrorKind::ConnectionAborted.into());
+        for (kinds, expected) in
+            [([ConnectionAborted; 2], 0), ([ConnectionAborted, UnexpectedEof], 1)]
+        {
+            let table = Rejections::default();
+            let mut now = START;
+            for kind in kinds.repeat(COUNT_MIN as usize) {
+                now = now + Duration::from_mins(5);
+                table.record_handshake(now, peer, &kind.into());
+            }
+            assert_eq!(table.reports(now, |_, _| true).len(), expected, "{kinds:?}");
         }
-        assert!(table.abandonment_log.admit(START).is_none());
-        assert!(table.reports(START, |_, _| true).is_empty());
     }
 
     #[test]

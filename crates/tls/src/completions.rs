@@ -1,30 +1,29 @@
 //! Distinguishes a client that cancels a handshake from a client that distrusts the certificate.
 //!
 //! Both close the connection without an alert, but only the first also completes handshakes. Each
-//! completed handshake therefore excuses one abandoned handshake from the same address.
+//! completed handshake therefore excuses one later abandoned handshake from the same address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use runtime::sync::Mutex;
 
 /// The maximum count for one address. It bounds the attempts for which earlier successes hide a
 /// client that has begun to fail.
 const COUNT_MAX: u8 = 10;
-/// The maximum number of addresses. A further address replaces the lowest.
+/// The maximum number of addresses. A further address clears the counts, which active clients soon regain.
 const ADDRESSES_MAX: usize = 4_096;
 
-/// The number of completed handshakes that each address has not yet used. Clones share the counts.
-#[derive(Clone, Default)]
-pub(crate) struct Completions(Arc<Mutex<BTreeMap<IpAddr, u8>>>);
+/// The number of completed handshakes that each address has not yet used.
+#[derive(Default)]
+pub(crate) struct Completions(Mutex<BTreeMap<IpAddr, u8>>);
 
 impl Completions {
     /// Counts a completed handshake.
     pub(crate) fn add(&self, peer: IpAddr) {
         let mut counts = self.0.lock();
         if counts.len() >= ADDRESSES_MAX && !counts.contains_key(&peer) {
-            counts.pop_first();
+            counts.clear();
         }
         let count = counts.entry(peer).or_default();
         *count = COUNT_MAX.min(*count + 1);
@@ -61,6 +60,6 @@ mod tests {
         assert_eq!(excused, usize::from(COUNT_MAX));
 
         (0..2 * ADDRESSES_MAX).for_each(|number| completions.add(address(number)));
-        assert_eq!(completions.0.lock().len(), ADDRESSES_MAX);
+        assert!(completions.0.lock().len() <= ADDRESSES_MAX);
     }
 }

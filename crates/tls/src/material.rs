@@ -14,6 +14,7 @@ use rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig}
 use tokio_rustls::TlsConnector;
 use x509_cert::der::Decode;
 
+use crate::completions::Completions;
 use crate::decrypt;
 use crate::error::TlsError;
 use crate::shared_names::SharedNames;
@@ -134,6 +135,8 @@ pub(crate) struct Prepared {
     pub(crate) grpc: Option<Arc<Prepared>>,
     pub(crate) expires_at_ms: Option<u64>,
     pub(crate) shared_names: SharedNames,
+    /// The handshakes with this configuration. Trust in an earlier certificate excuses nothing.
+    pub(crate) completions: Completions,
 }
 
 /// A server's configuration for each application protocol.
@@ -209,6 +212,7 @@ impl Prepared {
             grpc,
             expires_at_ms,
             shared_names,
+            completions: Completions::default(),
         })
     }
 }

@@ -10,7 +10,6 @@ use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 
-use crate::completions::Completions;
 use crate::error::TlsError;
 use crate::material::{ClientAuth, ClientTls, Mode, Prepared, ServerTls, TlsOptions};
 use crate::shared_names::SharedNames;
@@ -155,9 +154,7 @@ impl NetBackend for TlsNet {
             let inner = self.inner.listen(address).await?;
             let is_open = self.open.iter().any(|open| open == address);
             let is_grpc = self.grpc.as_deref() == Some(address);
-            let tls = self.tls.clone();
-            let completions = Completions::default();
-            Ok(Listener::new(TlsListener { inner, tls, is_open, is_grpc, completions }))
+            Ok(Listener::new(TlsListener { inner, tls: self.tls.clone(), is_open, is_grpc }))
         })
     }
 
@@ -199,7 +196,6 @@ struct TlsListener {
     tls: Tls,
     is_open: bool,
     is_grpc: bool,
-    completions: Completions,
 }
 
 impl ListenerBackend for TlsListener {
@@ -208,9 +204,7 @@ impl ListenerBackend for TlsListener {
             let stream = self.inner.accept().await?;
             let shared = self.tls.ready();
             let grpc = shared.grpc.clone().filter(|_| self.is_grpc);
-            let ready = grpc.unwrap_or(shared);
-            let completions = self.completions.clone();
-            Ok(Stream::new(MaybeTlsStream::accepted(stream, ready, self.is_open, completions)))
+            Ok(Stream::new(MaybeTlsStream::accepted(stream, grpc.unwrap_or(shared), self.is_open)))
         })
     }
 

@@ -37,7 +37,6 @@ enum State {
         stream: Stream,
         ready: Arc<Prepared>,
         is_open: bool,
-        completions: Completions,
     },
     Plain(Stream),
     Handshaking(Boxed<'static, io::Result<TlsStream<Replayed>>>),
@@ -47,16 +46,11 @@ enum State {
 
 impl MaybeTlsStream {
     /// Wraps an accepted connection. If `is_open` is true, plaintext is allowed in any mode.
-    pub(crate) fn accepted(
-        stream: Stream,
-        ready: Arc<Prepared>,
-        is_open: bool,
-        completions: Completions,
-    ) -> Self {
+    pub(crate) fn accepted(stream: Stream, ready: Arc<Prepared>, is_open: bool) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
         let state = match ready.mode {
             Mode::Disabled => State::Plain(stream),
-            _ => State::New { stream, ready, is_open, completions },
+            _ => State::New { stream, ready, is_open },
         };
         Self { state, local, peer, waiting: Vec::new() }
     }
@@ -83,7 +77,7 @@ impl MaybeTlsStream {
         let before = into.filled().len();
         ready!(Pin::new(stream).poll_read(context, into))?;
         let Some(first) = into.filled().get(before).copied() else { return Poll::Ready(Ok(())) };
-        let State::New { stream, ready, is_open, completions } =
+        let State::New { stream, ready, is_open } =
             std::mem::replace(&mut self.state, State::Ended)
         else {
             unreachable!("the state was checked above")
@@ -91,10 +85,11 @@ impl MaybeTlsStream {
         if first == HANDSHAKE {
             let read = into.filled()[before..].to_vec();
             into.set_filled(before);
-            let handshake = accept(Replayed { read, at: 0, stream }, ready, is_open);
+            let handshake = accept(Replayed { read, at: 0, stream }, ready.clone(), is_open);
             let peer = self.peer.ip();
             self.state = State::Handshaking(Box::pin(async move {
-                let secure = handshake.await.map_err(|error| failed(error, peer, &completions))?;
+                let completions = &ready.completions;
+                let secure = handshake.await.map_err(|error| failed(error, peer, completions))?;
                 completions.add(peer);
                 Ok(secure)
             }));
@@ -196,7 +191,7 @@ async fn accept(
 }
 
 /// Marks the error of an accepted connection's handshake. Some clients close the connection without
-/// an alert if they reject the certificate.
+/// an alert if they reject the certificate. An excused handshake has the kind `ConnectionAborted`.
 fn failed(error: io::Error, peer: IpAddr, completions: &Completions) -> io::Error {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     let kind = error.kind();
