@@ -1,4 +1,4 @@
-# For a tag such as v0.4.0: runs the gate, builds and tests the artifacts, pushes the image, and drafts a release.
+# For a tag such as v0.5.0: runs the gate, builds and tests the artifacts, pushes the image, and drafts a release.
 name: release
 on:
   push:

@@ -5,12 +5,12 @@
 # A broker advertises one address to both the clients and the other brokers. All servers therefore
 # share one network namespace, in which 127.0.0.1 and the published ports are the same as on the host.
 #
-# HOTFIRE_IMAGE  The image [hotfire:0.4.0]. A missing image is built from this repository.
+# HOTFIRE_IMAGE  The image [hotfire:0.5.0]. A missing image is built from this repository.
 # HOTFIRE_HOST   The host's IP address on which the ports are published and advertised [127.0.0.1].
 name: hotfire
 
 x-container: &container
-  image: ${HOTFIRE_IMAGE:-hotfire:0.4.0}
+  image: ${HOTFIRE_IMAGE:-hotfire:0.5.0}
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
