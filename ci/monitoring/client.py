@@ -27,11 +27,13 @@ HAS_SUBSCRIPTION_FLAG = 4
 class Client:
     """One connection, which uses queue 0. The tag is `*` or one letter."""
 
-    def __init__(self, port: int, tag: str) -> None:
+    def __init__(self, port: int, tag: str, topic: str = TOPIC, group: str = GROUP) -> None:
         with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
             self.stream = connection.makefile("rwb")
             self.id = f"consumer@{connection.getsockname()[1]}"
         self.tag = tag
+        self.topic = topic
+        self.group = group
 
     def call(self, code: int, body: bytes = b"", **fields: object) -> dict[str, str]:
         """Returns the fields of the response."""
@@ -67,7 +69,7 @@ class Client:
     def subscribe(self, consume_type: str = "CONSUME_PASSIVELY") -> None:
         tags = [] if self.tag == "*" else [self.tag]
         subscription = {
-            "topic": TOPIC,
+            "topic": self.topic,
             "subString": self.tag,
             "expressionType": "TAG",
             "subVersion": 1,
@@ -75,7 +77,7 @@ class Client:
             "codeSet": [ord(tag) for tag in tags],
         }
         consumer = {
-            "groupName": GROUP,
+            "groupName": self.group,
             "consumeType": consume_type,
             "messageModel": "CLUSTERING",
             "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET",
@@ -85,21 +87,23 @@ class Client:
 
     def unsubscribe(self) -> None:
         """Leaves the group. The broker could notice a closed connection only after a later request."""
-        self.call(UNREGISTER_CLIENT, clientID=self.id, consumerGroup=GROUP)
+        self.call(UNREGISTER_CLIENT, clientID=self.id, consumerGroup=self.group)
 
     def lock(self) -> None:
-        queue = {"topic": TOPIC, "brokerName": "broker-a", "queueId": 0}
-        self.call(LOCK_BATCH_MQ, json.dumps({"consumerGroup": GROUP, "clientId": self.id, "mqSet": [queue]}).encode())
+        queue = {"topic": self.topic, "brokerName": "broker-a", "queueId": 0}
+        self.call(
+            LOCK_BATCH_MQ, json.dumps({"consumerGroup": self.group, "clientId": self.id, "mqSet": [queue]}).encode()
+        )
 
     def set_quota(self, send_messages: int) -> None:
         """Sets the topic's quota on this broker only."""
-        self.call(SET_QUOTA, json.dumps({"kind": "topic", "name": TOPIC, "sendMessages": send_messages}).encode())
+        self.call(SET_QUOTA, json.dumps({"kind": "topic", "name": self.topic, "sendMessages": send_messages}).encode())
 
     def propose_retention(self, retention: str) -> None:
         """Sets the topic's retention without confirming a loss."""
         self.call(
             UPDATE_AND_CREATE_TOPIC,
-            topic=TOPIC,
+            topic=self.topic,
             defaultTopic="TBW102",
             readQueueNums=1,
             writeQueueNums=1,
@@ -119,8 +123,8 @@ class Client:
     def fetch(self, offset: int) -> dict[str, str]:
         return self.call(
             PULL_MESSAGE,
-            consumerGroup=GROUP,
-            topic=TOPIC,
+            consumerGroup=self.group,
+            topic=self.topic,
             queueId=0,
             queueOffset=offset,
             maxMsgNums=32,
@@ -133,4 +137,4 @@ class Client:
         )
 
     def commit(self, offset: int) -> None:
-        self.call(UPDATE_CONSUMER_OFFSET, consumerGroup=GROUP, topic=TOPIC, queueId=0, commitOffset=offset)
+        self.call(UPDATE_CONSUMER_OFFSET, consumerGroup=self.group, topic=self.topic, queueId=0, commitOffset=offset)

@@ -620,3 +620,23 @@ fn tiered_store_of_fa7c9c41_reads_its_bucket() {
 fn bucket_of_fa7c9c41_is_restored() {
     verify_tiered_fixture("fa7c9c41", Cluster::restored, verify_fa7c9c41_state);
 }
+
+#[test]
+fn store_of_0_5_0_is_intact_with_and_without_crash_recovery() {
+    verify_single_fixture("0.5.0", verify_fa7c9c41_state);
+}
+
+#[test]
+fn replica_group_of_0_5_0_elects_a_leader_and_is_intact() {
+    verify_group_fixture("0.5.0", verify_fa7c9c41_state);
+}
+
+#[test]
+fn tiered_store_of_0_5_0_reads_its_bucket() {
+    verify_tiered_fixture("0.5.0", Cluster::tiered, verify_fa7c9c41_state);
+}
+
+#[test]
+fn bucket_of_0_5_0_is_restored() {
+    verify_tiered_fixture("0.5.0", Cluster::restored, verify_fa7c9c41_state);
+}
