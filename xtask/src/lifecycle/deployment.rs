@@ -14,7 +14,8 @@ use crate::reference::teams::{SHOP, TRAVEL};
 
 /// Shorter waits. The checks of a transaction still span the default 15 minutes.
 const SETTINGS: [&str; 4] = [
-    "shutdownDrainTime=2000",
+    // A gRPC endpoint refreshes its route to another broker name at the first send after 10 s.
+    "shutdownDrainTime=13000",
     "transactionTimeOut=3000",
     "transactionCheckInterval=3000",
     "transactionCheckMax=300",
