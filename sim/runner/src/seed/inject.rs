@@ -273,18 +273,18 @@ pub(crate) fn crash_trigger(strike: &Strike) -> Option<CrashTrigger> {
 }
 
 /// Waits for the trigger, then crashes the node and notifies the director. Does nothing if the node
-/// is not running or the cluster has been healed by then.
+/// is not running, or if the cluster has been healed or the crash disarmed by then.
 pub(crate) async fn crash_when_triggered(
     control: Control,
     node: Node,
     crash_trigger: CrashTrigger,
-    (healed, to): (Stop, UnboundedSender<News>),
+    (cancellations, to): ([Stop; 2], UnboundedSender<News>),
 ) {
     match crash_trigger.when {
         When::Operations(count) => control.disk_operations(&node, count).await,
         When::Danger(danger, count) => control.disk_dangers(&node, danger, count).await,
     }
-    if control.life(&node) != Life::Running || healed.is_stopped() {
+    if control.life(&node) != Life::Running || cancellations.iter().any(Stop::is_stopped) {
         return;
     }
     let fault = if crash_trigger.power {

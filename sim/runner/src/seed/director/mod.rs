@@ -125,6 +125,8 @@ pub(crate) struct Director {
     pub(crate) heals_at: Duration,
     /// Whether faults and actions are held back until the cluster has converged.
     pub(crate) is_converging: bool,
+    /// Cancels the crashes that currently wait for their triggers.
+    disarmed: Stop,
     /// The number of actions that have begun and not ended.
     pub(crate) running_actions: usize,
     /// Whether the second site is the active site.
@@ -210,6 +212,7 @@ impl Director {
             chaos_checks: 0,
             heals_at: Duration::MAX,
             is_converging: false,
+            disarmed: Stop::new(),
             running_actions: 0,
             has_switched: false,
             quiet: Stop::new(),
@@ -798,9 +801,15 @@ impl Director {
 
     /// Crashes `node` in the background when the trigger's condition is met.
     fn crash_when_triggered(&self, node: &Node, crash_trigger: CrashTrigger) {
-        let (control, ends) = (self.control.clone(), (self.healed.clone(), self.news.0.clone()));
+        let control = self.control.clone();
+        let ends = ([self.healed.clone(), self.disarmed.clone()], self.news.0.clone());
         let crash = inject::crash_when_triggered(control, node.clone(), crash_trigger, ends);
         self.control.spawn_on(&self.stagehand, crash);
+    }
+
+    /// Cancels the crashes whose triggers have not occurred yet.
+    pub(crate) fn disarm_crashes(&mut self) {
+        std::mem::replace(&mut self.disarmed, Stop::new()).stop();
     }
 
     /// Returns the environment for a client on `node`.

@@ -37,6 +37,7 @@ pub(in crate::seed) async fn run(operator: &Operator<'_>) -> Step {
     operator.director().is_converging = true;
     let mut result = Ok(());
     if await_calm(&group).await {
+        operator.director().disarm_crashes();
         result = probe_outage(&group).await;
     }
     operator.director().is_converging = false;
