@@ -186,12 +186,15 @@ public class Mqadmin {
         text = text.replace(namesrv, "NAMESRV").replace(broker, "BROKER").replace(directory, "DIR")
             .replaceAll("\\b[0-9A-F]{32,}\\b", "ID")
             .replaceAll("(spentTimeMills|lastPullTimestamp|lastConsumeTimestamp|lastLockTimestamp)=\\d+", "$1=MS")
-            // Like RocketMQ 5, hotfire stores the region, so its records are longer than those of 4.9.
+            // Like RocketMQ 5, hotfire stores the region and a checksum, so its records are longer than those of 4.9.
             .replace("MSG_REGION=DefaultRegion, ", "")
+            .replaceAll("__CRC32#=[0-9a-f]+, ", "")
+            // hotfire's log also contains the definitions of topics and groups.
+            .replaceAll("(CommitLog Offset:\\s+)\\d+", "$1BYTES")
             .replaceAll("(storeSize|commitLogOffset|physicOffset|physicSize)=\\d+", "$1=BYTES")
             .replaceAll("@[0-9a-f]{6,8}\\b", "@OBJECT")
             .replaceAll("\\b20\\d{12}\\b", "TIME")
-            .replaceAll("Lambda\\$\\S+", "LAMBDA")
+            .replaceAll("Lambda[$/]\\S+", "LAMBDA")
             .replaceAll("[0-9.]+@[A-Za-z0-9#-]+", "CLIENT")
             .replaceAll("\\d{4}-\\d\\d-\\d\\d[ #]\\d\\d:\\d\\d:\\d\\d(?:[:,.]\\d{3})?", "TIME")
             .replaceAll("\\b\\d{13}\\b", "MS")
