@@ -28,6 +28,7 @@ use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
 use crate::node::{drain, endpoint, jobs, known_logs, replication};
+use crate::services::cluster::forward::own_address;
 use crate::services::cluster::forward_auth::ForwardAuth;
 use crate::services::cluster::member_name_servers;
 use crate::services::security::access::Access;
@@ -195,9 +196,7 @@ impl Broker {
     /// the leader's role has accepted, because a follower's connection would forward them in a loop.
     fn forward_to_self(&self) {
         let cx = &self.role.cx;
-        if let Some(address) = cx.advertised.get() {
-            cx.shared.forward_pool.close_connection(&address.to_string());
-        }
+        cx.shared.forward_pool.close_connection(&own_address(cx));
         cx.shared.latest.store(Arc::new(Replica::clone(cx)));
     }
 

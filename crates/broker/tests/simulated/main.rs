@@ -43,6 +43,7 @@ mod grpc_sessions;
 mod grpc_typed;
 mod grpc_waiting;
 mod health;
+mod host_names;
 mod identify_master;
 mod interruptions;
 mod kept_backlog;

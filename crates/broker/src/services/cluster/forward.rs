@@ -16,6 +16,7 @@ use runtime::sync::{Either, race};
 use crate::base::{Limiter, Refusal};
 use crate::log::{Replica, deref_to_replica};
 use crate::services::cluster::forward_auth::add_client;
+use crate::services::cluster::registration::advertised_address;
 
 /// Maximum time from the arrival of a request to its response. Clients time out after 3 s.
 pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_700);
@@ -49,9 +50,15 @@ pub(super) struct Leader {
 pub(crate) fn leader_address(upstream: &Upstream) -> Option<String> {
     let replica = upstream.latest.load();
     if replica.is_leader() {
-        return replica.advertised.get().map(ToString::to_string);
+        return Some(own_address(&replica));
     }
     replica.ha.as_ref()?.master_for_clients()
+}
+
+/// Returns the address at which a broker reaches itself. It has the advertised host name, if any,
+/// because the broker's certificate need not contain an IP address.
+pub(crate) fn own_address(replica: &Replica) -> String {
+    advertised_address(&replica.config(), &replica.advertised)
 }
 
 /// Connects to the leader, waiting for an election if necessary. Returns `None` at the deadline, or
