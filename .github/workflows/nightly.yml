@@ -66,6 +66,7 @@ jobs:
         include:
           - { steps: artifacts cluster, cache: tools }
           - { steps: crashes, cache: tools }
+          - { steps: host-names, cache: interop }
           - { steps: upgrade, cache: upgrade }
           - { steps: interop, cache: interop }
     steps:

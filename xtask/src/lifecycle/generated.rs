@@ -52,7 +52,7 @@ pub(super) fn add_alias(deployment: &mut Deployment<'_>) -> Result<()> {
     let cluster = &deployment.cluster;
     for node in cluster.hosts().filter(|host| !host.is_gateway()) {
         let mut curl = http::curl(&format!("https://{alias}:{CONSOLE_PORT}/login"));
-        curl.args(["--resolve", &format!("{alias}:{CONSOLE_PORT}:{}", node.ip)]);
+        curl.args(["--connect-to", &format!("{alias}::{}:", node.ip)]);
         curl.arg("--cacert").arg(cluster.cli.ca_file());
         wait::until_ok("the console to accept the alias", || capture(&mut curl))?;
     }

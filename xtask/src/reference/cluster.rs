@@ -17,6 +17,9 @@ pub(crate) const BROKER_NAME: &str = "broker-a";
 /// The `apply` file, relative to [`Cli::directory`].
 pub(crate) const DEFINITION_FILE: &str = "teams.yaml";
 
+/// The variable in which `ci/host-names` passes the domain of its names.
+const HOSTS_DOMAIN: &str = "HOSTS_DOMAIN";
+
 /// The additions to the settings of `cluster init`. The last two tolerate a nearly full disk.
 const SETTINGS: [&str; 4] = [
     "autoCreateTopicEnable=false",
@@ -188,7 +191,10 @@ pub(crate) fn random_secret() -> String {
 
 /// A block of loopback addresses, so that concurrent clusters can all use the default ports.
 pub(crate) struct Subnet {
+    /// The text before a host's number.
     prefix: String,
+    /// The text after a host's number, which is empty for an IP address.
+    suffix: String,
     next_host: u8,
     /// Keeps other clusters from selecting this block.
     _reservation: TcpListener,
@@ -197,18 +203,23 @@ pub(crate) struct Subnet {
 impl Subnet {
     fn reserve() -> Result<Self> {
         let attempt = |_| {
-            let prefix = format!("127.{}.{}", fastrand::u8(1..255), fastrand::u8(..));
-            let reservation = TcpListener::bind(format!("{prefix}.1:9876")).ok()?;
-            Some(Self { prefix, next_host: 10, _reservation: reservation })
+            let (prefix, suffix) = match std::env::var(HOSTS_DOMAIN) {
+                Ok(domain) => ("mq".to_owned(), format!(".{domain}")),
+                Err(_) => {
+                    (format!("127.{}.{}.", fastrand::u8(1..255), fastrand::u8(..)), String::new())
+                }
+            };
+            let reservation = TcpListener::bind(format!("{prefix}1{suffix}:9876")).ok()?;
+            Some(Self { prefix, suffix, next_host: 10, _reservation: reservation })
         };
         (0..10).find_map(attempt).context(
             "failed to reserve loopback addresses; use Linux, and stop any server on 0.0.0.0:9876",
         )
     }
 
-    /// Returns an address that no host has used.
+    /// Returns an address that no host has used. Under `ci/host-names`, it is a host name.
     pub(crate) fn next_ip(&mut self) -> String {
-        let ip = format!("{}.{}", self.prefix, self.next_host);
+        let ip = format!("{}{}{}", self.prefix, self.next_host, self.suffix);
         self.next_host += 1;
         ip
     }
