@@ -25,6 +25,10 @@ use crate::term::{escape, output};
 /// The time for which a takeover waits for the bucket, which may be lost too.
 const BUCKET_WAIT: Duration = Duration::from_secs(1);
 
+/// The time for which a completed switch waits for the new standby.
+const STANDBY_WAIT: Duration = Duration::from_secs(10);
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The remedy for a group that cannot move.
 const OTHERS: &str = "or select the other broker names with --broker";
 
@@ -125,8 +129,31 @@ async fn switch(
              only it had",
             args.site
         ));
+    } else if !await_standby(tool, &switched).await {
+        output::warn(&format!("the standby {other} is not in sync; see `hotfire cluster check`"));
     }
     Ok(args.report(&plans, Some(&switched)))
+}
+
+/// Waits until the former voters replicate from the new leaders, so that a check or another switch can
+/// follow immediately. Returns false after [`STANDBY_WAIT`].
+async fn await_standby(tool: &Tool, switched: &[SwitchedGroup]) -> bool {
+    let clock = &tool.runtime.clock;
+    let waiting = async {
+        loop {
+            let survey = tool.client.admin().survey().await;
+            let mut standbys = survey.map(|survey| survey.standbys()).unwrap_or_default();
+            standbys.retain(|standby| !standby.is_lagging());
+            let is_in_sync = |group: &SwitchedGroup| {
+                standbys.iter().any(|standby| standby.broker == group.broker)
+            };
+            if switched.iter().all(is_in_sync) {
+                return;
+            }
+            clock.sleep(STANDBY_POLL_INTERVAL).await;
+        }
+    };
+    clock.timeout(STANDBY_WAIT, waiting).await.is_ok()
 }
 
 /// Fails if the name servers know a broker name that an outdated directory lacks. Without a name server,
