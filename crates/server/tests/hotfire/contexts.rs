@@ -1,5 +1,6 @@
 //! Tests named contexts, name completion and the version.
 
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::{Standalone, error_of, hotfire, json_lines, run, text_of};
@@ -37,6 +38,32 @@ fn context_selects_the_cluster_for_commands_and_completions() {
     let error = error_of(&command("context list"));
     assert!(error.contains("contexts.json") && !error.contains("Hunter"), "{error}");
     assert!(text(&format!("topic list -n {namesrv}")).contains("Orders"), "-n reads no context");
+}
+
+#[test]
+fn closed_connection_names_the_context_that_namesrv_addr_has_replaced() {
+    let home = tempfile::tempdir().unwrap();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            // Closing a socket with unread data would reset the connection instead.
+            let _ = stream.read(&mut [0; 4_096]);
+        }
+    });
+    let command = |line: &str| {
+        let mut command = hotfire();
+        command.env("XDG_CONFIG_HOME", home.path()).env("NAMESRV_ADDR", &address);
+        command.args(line.split(' ')).output().unwrap()
+    };
+    text_of(&command(&format!("context add prod -n {address}")));
+    text_of(&command("context use prod"));
+
+    let hint = "the context prod applies only if you pass --context";
+    let error = error_of(&command("topic list"));
+    assert!(error.contains(hint), "{error}");
+    let error = error_of(&command("topic list --context prod"));
+    assert!(error.contains("requires TLS") && !error.contains(hint), "{error}");
 }
 
 #[test]

@@ -249,14 +249,19 @@ impl AdminSession {
     }
 
     fn require_any(&self, known: &KnownBrokers, name: Option<&str>) -> Result<(), Failure> {
-        let what = match name {
+        let (what, remedy) = match name {
             _ if !known.brokers.is_empty() => return Ok(()),
-            Some(name) => format!("broker {name} not found"),
-            None => "no brokers found".to_owned(),
+            Some(name) => {
+                (format!("broker {name} not found"), "list the brokers with `hotfire cluster`")
+            }
+            None => (
+                "no brokers found".to_owned(),
+                "wait a few seconds if the nodes have just started; otherwise read their logs",
+            ),
         };
         Err(Failure::new(what)
             .because(format!("no matching broker is registered at {}", self.tool.namesrv))
-            .remedy("list the brokers with `hotfire cluster`"))
+            .remedy(remedy))
     }
 
     fn gaps(&self) -> MutexGuard<'_, BTreeSet<String>> {

@@ -2,6 +2,9 @@
 
 use broker::Broker;
 
+use super::contexts;
+use super::tool::NAMESRV_DEFAULT;
+
 /// Returns the URL of the broker's Prometheus endpoint, or `none`.
 pub(crate) fn metrics_url(broker: &Broker) -> String {
     let address = broker.metrics_addr();
@@ -11,10 +14,9 @@ pub(crate) fn metrics_url(broker: &Broker) -> String {
 /// Returns example commands that send and consume a first message.
 pub(crate) fn next_command(namesrv: &str) -> String {
     let program = program();
-    let flag = match namesrv {
-        "127.0.0.1:9876" => String::new(),
-        other => format!(" -n '{other}'"),
-    };
+    // Without the option, a context would send the example message to another cluster.
+    let is_default = namesrv == NAMESRV_DEFAULT && !contexts::has_implicit_cluster();
+    let flag = if is_default { String::new() } else { format!(" -n '{namesrv}'") };
     format!(
         "  echo hello | {program} produce{flag} --topic demo\n  \
          {program} consume{flag} --topic demo --from first --max 1"

@@ -150,6 +150,18 @@ impl ConnectionOptions {
     }
 }
 
+/// Returns true if a client command without options may use another address than the default.
+pub(crate) fn has_implicit_cluster() -> bool {
+    let has_variable =
+        ["HOTFIRE_CONTEXT", "NAMESRV_ADDR"].map(variable).iter().any(Option::is_some);
+    has_variable || !Contexts::load().is_ok_and(|contexts| contexts.current.is_none())
+}
+
+/// Returns the name of the current context, if this process uses no context.
+pub(crate) fn unused_current() -> Option<String> {
+    if selected().is_some() { None } else { Contexts::load().ok()?.current }
+}
+
 /// Applies a context with TLS, which need not be saved, to all clients of this process.
 pub(crate) fn select_with_tls(context: Context) -> Result<(), Failure> {
     tls::use_for_tools(SELECTED.get_or_init(|| context).tls_config.as_deref())

@@ -14,9 +14,6 @@ pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY t
 /// The suggested fix when a broker does not know the account or its secret key.
 pub(crate) const WRONG_KEY: &str = "check the context, or HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY. \
                                     A new broker lacks the accounts until `hotfire broker join`";
-/// The suggested fix when a server accepts a connection and closes it without a response.
-pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls-config with the certificate \
-                                 of its CA or a client's settings; otherwise check the server's log";
 /// The suggested fix when a server's certificate fails verification.
 pub(crate) const UNTRUSTED: &str = "pass --tls-config with this cluster's CA certificate, and check \
                                     the host names and the expiry of the server's certificate";
@@ -30,6 +27,16 @@ pub(crate) const INCOMPLETE: &str =
 /// The suggested fix when permissions forbid reading or writing a topic.
 pub(crate) const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, \
                                     and brokerPermission with `hotfire broker config`";
+
+/// Returns the suggested fix when a server accepts a connection and closes it without a response.
+pub(crate) fn closed_remedy() -> String {
+    let remedy = "if the server requires TLS, pass --tls-config with the certificate of its CA or a \
+                  client's settings; otherwise check the server's log";
+    let Some(name) = super::contexts::unused_current() else { return remedy.to_owned() };
+    format!(
+        "{remedy}. With -n or NAMESRV_ADDR, the context {name} applies only if you pass --context"
+    )
+}
 
 /// Explains why a topic has no writable queue. Returns `None` if the topic does not exist and
 /// nothing else prevents the send.

@@ -15,7 +15,7 @@ use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
 use super::contexts::{self, Context, Contexts};
-use super::diagnosis::{self, CLOSED, DENIED, INCOMPLETE, NO_GROUP, NO_MASTER, UNTRUSTED};
+use super::diagnosis::{self, DENIED, INCOMPLETE, NO_GROUP, NO_MASTER, UNTRUSTED};
 use crate::config::address::namesrv_addresses;
 use crate::failure::Failure;
 use crate::node::tls;
@@ -142,7 +142,9 @@ impl Tool {
                 failure.remedy(NO_BROKER)
             }
             ClientError::BrokerUnknown { .. } => failure.remedy(NO_MASTER),
-            ClientError::Remoting(RemotingError::Closed { .. }) => failure.remedy(CLOSED),
+            ClientError::Remoting(RemotingError::Closed { .. }) => {
+                failure.remedy(diagnosis::closed_remedy())
+            }
             ClientError::Remoting(
                 RemotingError::Connect { address, .. }
                 | RemotingError::Timeout { peer: address, .. },
@@ -242,7 +244,7 @@ impl Tool {
         match error.attempts().last().map(|attempt| &attempt.outcome) {
             Some(AttemptOutcome::NotSent { .. }) => failure.remedy(BROKER_UNREACHABLE),
             Some(AttemptOutcome::Unknown { reason }) if reason.contains(" is closed") => {
-                failure.remedy(CLOSED)
+                failure.remedy(diagnosis::closed_remedy())
             }
             Some(AttemptOutcome::Answered { code, remark: Some(remark) })
                 if ClientError::is_denial(*code, remark) =>
