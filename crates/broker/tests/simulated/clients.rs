@@ -30,7 +30,7 @@ fn consume(
 }
 
 /// Replies to every request with its body in upper case, except for the body "silence".
-struct Shouts(Producer);
+pub(crate) struct Shouts(pub(crate) Producer);
 
 impl MessageListener for Shouts {
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {

@@ -2,15 +2,23 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerConfig;
 use futures_util::future::join_all;
+use hotfire_client::{
+    Client, ClientConfig, Producer, ProducerConfig, PushConfig, PushConsumer, Subscription,
+};
+use message::Message;
 use namesrv::NamesrvConfig;
 use protocol::ResponseCode;
 use runtime::{Boxed, Listener, Net, NetBackend, Runtime, Stream};
+use store::FlushMode;
 
+use crate::clients::Shouts;
 use crate::deployment::{Deployment, run};
+use crate::scene::{SECOND, config};
 
 /// Refuses a connection to the IP address of a client port, as the verification of such a
 /// certificate would.
@@ -60,9 +68,42 @@ fn new_leader_with_a_host_name_stores_the_sends_that_awaited_its_election() {
         assert_eq!(cluster.send(0).await, ResponseCode::SUCCESS);
         assert!(cluster.status(0).await.leads);
         cluster.control.kill(&cluster.node(0));
-        cluster.control.sleep(Duration::from_millis(20)).await;
+        cluster.control.sleep(Duration::from_millis(10)).await;
 
         let codes = join_all([cluster.send(1), cluster.send(2)]).await;
         assert_eq!(codes, [ResponseCode::SUCCESS; 2]);
+    });
+}
+
+#[test]
+fn reply_reaches_the_requester_if_routes_have_host_names() {
+    run(2, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        for at in 0..5 {
+            let config = BrokerConfig {
+                name: format!("broker-{at}"),
+                listen: cluster.address(at, 10911),
+                advertise_host: Some(cluster.node(at).name().to_owned()),
+                ..config(FlushMode::Async)
+            };
+            cluster.start(at, config);
+        }
+        cluster.sleep(5).await;
+        let runtime = cluster.control.runtime(&cluster.control.node("client"));
+        let [operator, asking, serving] =
+            [(); 3].map(|()| Client::start(&runtime, ClientConfig::from("namesrv:9876")));
+        operator.create_topic_at("broker-3", "Questions", 1).await.expect("a topic");
+        cluster.sleep(5).await;
+        let start = |client| Producer::start(client, "PG", ProducerConfig::default());
+        let asker = start(&asking).expect("a group");
+        let listener = Arc::new(Shouts(start(&serving).expect("a group")));
+        let wanted = vec![Subscription::all("Questions")];
+        let _server = PushConsumer::start(&serving, PushConfig::new("CG"), wanted, listener);
+        cluster.sleep(25).await;
+
+        for _ in 0..20 {
+            let reply = asker.request(Message::new("Questions", "why"), 3 * SECOND).await;
+            assert_eq!(reply.expect("a reply").message.body, "WHY");
+        }
     });
 }

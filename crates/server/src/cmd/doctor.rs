@@ -162,7 +162,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
         secured = Some(tls::over(&tls, runtime.clone(), &[]));
     }
     for name in namesrv {
-        let servers = remoting::resolve_servers(&runtime.net, &name).await;
+        // TLS accepts a certificate for a shared name only if it has resolved that name.
+        let net = &secured.as_ref().unwrap_or(&runtime).net;
+        let servers = remoting::resolve_servers(net, &name).await;
         for address in servers.unwrap_or_else(|_| vec![name]) {
             let connected = connects(&runtime, &address).await;
             let is_reachable = connected.is_ok();

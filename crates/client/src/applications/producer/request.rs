@@ -1,7 +1,6 @@
 //! Request-reply messaging. A producer sends a request message, a consumer replies, and the broker
 //! pushes the reply over the producer's connection.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +92,7 @@ impl Producer {
         }
         // Prefer the broker that stored the request, because other brokers may not know the
         // requester.
-        match queue_of(&self.0.sender.client, &reply.topic, request.store_host).await {
+        match queue_of(&self.0.sender.client, &reply.topic, request).await {
             Some(queue) => {
                 let mut payload = Payload::single(reply);
                 let deadline = self.prepare(&mut payload)?;
@@ -104,12 +103,19 @@ impl Producer {
     }
 }
 
-/// Returns a writable queue of `topic` on the master at `address`.
-async fn queue_of(client: &Client, topic: &str, address: SocketAddr) -> Option<MessageQueue> {
+/// Returns a writable queue of `topic` on a broker that knows the sender of `request`.
+async fn queue_of(client: &Client, topic: &str, request: &MessageExt) -> Option<MessageQueue> {
     let route = client.route_to_send(topic, 1).await.ok()?;
-    let address = address.to_string();
+    let address = request.store_host.to_string();
     let here = |name: &str| route.master(name) == Some(address.as_str());
-    route.publish.iter().find(|queue| here(&queue.broker_name)).cloned()
+    if let Some(queue) = route.publish.iter().find(|queue| here(&queue.broker_name)) {
+        return Some(queue.clone());
+    }
+    // A route with host names contains no store host. The sender is registered with every broker of
+    // the request's topic.
+    let known = client.route_to_read(&request.message.topic).await.ok()?;
+    let is_known = |name: &str| known.master(name).is_some();
+    route.publish.iter().find(|queue| is_known(&queue.broker_name)).cloned()
 }
 
 impl Payload {
