@@ -19,6 +19,8 @@ done
 wait "$adding"
 await 'hotfire cluster check'
 run 'hotfire cluster switch prod west'
+output=$(hotfire cluster check)
+[[ $output != *standby-lagging* ]] || fail "the switch returned before its standby was in sync: $output"
 await_healthy
 
 # Only west has the order.

@@ -56,14 +56,13 @@ fn closed_connection_names_the_context_that_namesrv_addr_has_replaced() {
         command.env("XDG_CONFIG_HOME", home.path()).env("NAMESRV_ADDR", &address);
         command.args(line.split(' ')).output().unwrap()
     };
-    text_of(&command(&format!("context add prod -n {address}")));
-    text_of(&command("context use prod"));
-
-    let hint = "the context prod applies only if you pass --context";
+    text_of(&command("context add other -n 127.0.0.1:1 --tls"));
     let error = error_of(&command("topic list"));
-    assert!(error.contains(hint), "{error}");
-    let error = error_of(&command("topic list --context prod"));
-    assert!(error.contains("requires TLS") && !error.contains(hint), "{error}");
+    assert!(error.contains("requires TLS") && !error.contains("--context"), "{error}");
+
+    text_of(&command(&format!("context add prod -n {address} --tls")));
+    let error = error_of(&command("topic list"));
+    assert!(error.contains("pass --context prod"), "{error}");
 }
 
 #[test]

@@ -157,9 +157,16 @@ pub(crate) fn has_implicit_cluster() -> bool {
     has_variable || !Contexts::load().is_ok_and(|contexts| contexts.current.is_none())
 }
 
-/// Returns the name of the current context, if this process uses no context.
-pub(crate) fn unused_current() -> Option<String> {
-    if selected().is_some() { None } else { Contexts::load().ok()?.current }
+/// Returns the name of a context with TLS and exactly these name servers, if this process uses no
+/// context. Any other context could direct a command to another cluster.
+pub(crate) fn unused_with_tls(namesrv: &str) -> Option<String> {
+    if selected().is_some() {
+        return None;
+    }
+    let mut contexts = Contexts::load().ok()?.contexts.into_iter();
+    let has_tls = |context: &Context| context.tls || context.tls_config.is_some();
+    let (name, _) = contexts.find(|(_, context)| context.namesrv == namesrv && has_tls(context))?;
+    Some(name)
 }
 
 /// Applies a context with TLS, which need not be saved, to all clients of this process.

@@ -29,12 +29,13 @@ pub(crate) const FORBIDDEN: &str = "check the topic's permission with `hotfire t
                                     and brokerPermission with `hotfire broker config`";
 
 /// Returns the suggested fix when a server accepts a connection and closes it without a response.
-pub(crate) fn closed_remedy() -> String {
+pub(crate) fn closed_remedy(namesrv: &str) -> String {
     let remedy = "if the server requires TLS, pass --tls-config with the certificate of its CA or a \
                   client's settings; otherwise check the server's log";
-    let Some(name) = super::contexts::unused_current() else { return remedy.to_owned() };
+    let Some(name) = super::contexts::unused_with_tls(namesrv) else { return remedy.to_owned() };
     format!(
-        "{remedy}. With -n or NAMESRV_ADDR, the context {name} applies only if you pass --context"
+        "pass --context {name}, which has this cluster's TLS settings; with -n or NAMESRV_ADDR, no \
+         context applies by default"
     )
 }
 

@@ -143,7 +143,7 @@ impl Tool {
             }
             ClientError::BrokerUnknown { .. } => failure.remedy(NO_MASTER),
             ClientError::Remoting(RemotingError::Closed { .. }) => {
-                failure.remedy(diagnosis::closed_remedy())
+                failure.remedy(diagnosis::closed_remedy(&self.namesrv))
             }
             ClientError::Remoting(
                 RemotingError::Connect { address, .. }
@@ -244,7 +244,7 @@ impl Tool {
         match error.attempts().last().map(|attempt| &attempt.outcome) {
             Some(AttemptOutcome::NotSent { .. }) => failure.remedy(BROKER_UNREACHABLE),
             Some(AttemptOutcome::Unknown { reason }) if reason.contains(" is closed") => {
-                failure.remedy(diagnosis::closed_remedy())
+                failure.remedy(diagnosis::closed_remedy(&self.namesrv))
             }
             Some(AttemptOutcome::Answered { code, remark: Some(remark) })
                 if ClientError::is_denial(*code, remark) =>

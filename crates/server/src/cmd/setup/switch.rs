@@ -129,7 +129,7 @@ async fn switch(
              only it had",
             args.site
         ));
-    } else if !await_standby(tool, &switched).await {
+    } else if !args.accept_loss && !await_standby(tool, &switched).await {
         output::warn(&format!("the standby {other} is not in sync; see `hotfire cluster check`"));
     }
     Ok(args.report(&plans, Some(&switched)))
@@ -138,6 +138,7 @@ async fn switch(
 /// Waits until the former voters replicate from the new leaders, so that a check or another switch can
 /// follow immediately. Returns false after [`STANDBY_WAIT`].
 async fn await_standby(tool: &Tool, switched: &[SwitchedGroup]) -> bool {
+    output::status("the switch is complete; waiting for the standby");
     let clock = &tool.runtime.clock;
     let waiting = async {
         loop {
