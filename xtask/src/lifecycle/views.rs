@@ -1,6 +1,7 @@
 //! Compares the operator's views of the cluster: the command line, the consoles and the metrics.
 
 use std::collections::BTreeSet;
+use std::net::ToSocketAddrs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -110,6 +111,9 @@ pub(super) fn check_application(
 pub(super) fn check_gateways(cluster: &Reference<'_>) -> Result<()> {
     let listed = cluster.cli.run(&["cluster", "--gateways", "--json"])?;
     for address in cluster.hosts().filter(|host| host.is_gateway()).map(Host::gateway_address) {
+        // A gateway reports its listen address, even if it has a host name.
+        let resolved = address.to_socket_addrs()?.next();
+        let address = resolved.with_context(|| format!("failed to resolve {address}"))?.to_string();
         let count = listed.lines().filter(|line| line.contains(&address)).count();
         ensure!(count == 1, "expected the gateway {address} once in: {listed}");
     }
