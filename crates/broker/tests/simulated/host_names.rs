@@ -50,12 +50,10 @@ async fn start_group(cluster: &Deployment) {
     });
     cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
     for at in 0..3 {
-        let mut config = BrokerConfig {
+        let config = BrokerConfig {
             advertise_host: Some(cluster.node(at).name().to_owned()),
             ..cluster.member(at, 3)
         };
-        // The election must end before a waiting send expires.
-        config.peers.iter_mut().for_each(|peers| peers.tick_ms = 50);
         cluster.start(at, config);
     }
     cluster.sleep(20).await;
@@ -66,12 +64,17 @@ fn new_leader_with_a_host_name_stores_the_sends_that_awaited_its_election() {
     run(1, async |cluster| {
         start_group(&cluster).await;
         assert_eq!(cluster.send(0).await, ResponseCode::SUCCESS);
-        assert!(cluster.status(0).await.leads);
-        cluster.control.kill(&cluster.node(0));
-        cluster.control.sleep(Duration::from_millis(10)).await;
+        let statuses = join_all((0..3).map(|at| cluster.status(at))).await;
+        assert_eq!(
+            Vec::from_iter(statuses.iter().map(|status| status.leads)),
+            [true, false, false]
+        );
 
+        // The election takes only a few milliseconds, so the sends use the open connections at once.
+        cluster.control.kill(&cluster.node(0));
         let codes = join_all([cluster.send(1), cluster.send(2)]).await;
         assert_eq!(codes, [ResponseCode::SUCCESS; 2]);
+        assert!(cluster.status(1).await.leads || cluster.status(2).await.leads);
     });
 }
 
