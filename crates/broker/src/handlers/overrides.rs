@@ -22,8 +22,7 @@ use crate::commit::Exemption;
 use crate::handlers::authorize::Grant;
 use crate::handlers::context::{ActiveRole, Context, Leader};
 use crate::handlers::retention::{self, Target};
-use crate::services::cluster::forward::{self, Upstream};
-use crate::services::cluster::registration;
+use crate::services::cluster::forward::{self, Upstream, own_address};
 use crate::services::overrides::edits::VIA_FILE;
 use crate::services::overrides::proposals::ProposedEdit;
 use crate::services::overrides::update;
@@ -214,10 +213,6 @@ fn route<'a>(cx: &'a Context, request: &RemotingCommand) -> Result<Route<'a>, Re
 
 fn forwarded_by(request: &RemotingCommand) -> Option<&str> {
     request.remark.as_deref()?.strip_prefix(FORWARDED_BY)
-}
-
-fn own_address(cx: &Context) -> String {
-    registration::advertised_address(&cx.config(), &cx.advertised)
 }
 
 /// Returns the address of the replica to which the administrator sent the request.
