@@ -44,7 +44,11 @@ impl Ha {
             if has_grown || self.0.changed.is_stopped() {
                 return Ok(false);
             }
-            let is_handover = is_promoted && self.has_final_log().await;
+            let is_handover = match (is_promoted, self.was_slave()) {
+                (false, false) => false,
+                (false, true) if !self.may_lack_masters_tail() => true,
+                _ => self.has_final_log().await,
+            };
             self.begin_epoch().await?;
             if is_handover {
                 let epoch = Some(self.epoch());
@@ -77,6 +81,13 @@ impl Ha {
     pub fn has_complete_handover(&self) -> bool {
         let epoch = self.state().handover_epoch;
         epoch.is_some_and(|epoch| epoch / PROMOTION == self.promotions())
+    }
+
+    /// Returns true if a change of `brokerRole` has made this slave the master, and it may lack
+    /// records of the previous master.
+    pub fn may_lack_masters_tail(&self) -> bool {
+        let epoch = Some(self.epoch());
+        self.0.config.leads && self.was_slave() && self.state().handover_epoch != epoch
     }
 
     /// Returns true if the master has stopped at the end of this slave's log, and has not run since.

@@ -67,7 +67,7 @@ pub struct ReplicaState {
     /// The end of this slave's log when its master reported a graceful shutdown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub master_stopped_at: Option<u64>,
-    /// The first epoch after the last promotion in which this broker had its master's whole log.
+    /// The epoch with which this broker last replaced a master whose whole log it had.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handover_epoch: Option<u64>,
     /// True from when this replica follows a master until it is promoted, or until it has led without

@@ -63,6 +63,13 @@ impl LastRun {
         self.save(&*self.contents.lock().await).await;
     }
 
+    /// Records that a former slave leads without a promotion, so its master's tail may be lost.
+    pub(crate) async fn record_loss(&self) {
+        let mut contents = self.contents.lock().await;
+        contents.may_lack_tail = true;
+        self.save(&contents).await;
+    }
+
     /// Records that the loss is in the log, or that a leader has replaced the tail.
     pub(crate) async fn clear_loss(&self) {
         let mut contents = self.contents.lock().await;

@@ -248,6 +248,9 @@ async fn respect_promotions(
     } else if known.epoch / ha::PROMOTION > own / ha::PROMOTION {
         state.yield_to(known.epoch, if config.id > 0 { config.id } else { known.free_id.max(1) });
         config.local_files(&runtime.disk).save_paired(state).await?;
+    } else if state.was_slave {
+        // The registered epoch shows whether the previous master has run again after its handover.
+        state.registered_epoch = Some(known.epoch);
     }
     Ok(())
 }
@@ -256,8 +259,13 @@ async fn respect_promotions(
 pub(crate) async fn start_unreplicated(
     runtime: &Runtime,
     replica: &Replica,
+    last_run: &LastRun,
 ) -> Result<String, StartError> {
     let files = replica.config().local_files(&runtime.disk);
+    let state = files.load_paired().await?;
+    if state.is_some_and(|state| state.was_slave && !state.is_unreplicated) {
+        last_run.record_loss().await;
+    }
     let names = (replica.cluster.as_str(), replica.name.as_str());
     Ok(ha::lead_unreplicated(&handles(runtime), files.state_path(), names, &replica.store).await?)
 }

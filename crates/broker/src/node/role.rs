@@ -156,9 +156,13 @@ impl RunningRole {
                 replication::start(runtime, &replica, persisted, tables.clone(), election);
             let Some(ha) = started.await? else { return Ok(None) };
             replica.role.log_id = ha.log_id().filter(|_| replica.is_leader());
+            if ha.may_lack_masters_tail() {
+                shared.last_run.record_loss().await;
+            }
             replica.ha = Some(ha);
         } else if replica.is_leader() {
-            replica.role.log_id = Some(replication::start_unreplicated(runtime, &replica).await?);
+            let log_id = replication::start_unreplicated(runtime, &replica, &shared.last_run);
+            replica.role.log_id = Some(log_id.await?);
         }
         let ha = replica.ha.clone();
         let cx = async {

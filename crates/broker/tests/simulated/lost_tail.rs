@@ -55,6 +55,11 @@ async fn lose_tail(cluster: &Cluster, config: BrokerConfig) {
     cluster.control.sleep(20 * SECOND).await;
 }
 
+/// Returns the settings with which an operator of RocketMQ makes broker 1 the master.
+fn former_slave(cluster: &Cluster) -> BrokerConfig {
+    BrokerConfig { role: Role::AsyncMaster, id: 0, ha_master: None, ..cluster.replica(1) }
+}
+
 async fn accept_loss(cluster: &Cluster, at: usize) {
     let change = ChangeMembersRequestHeader { change: "acceptLoss".into(), ..Default::default() };
     let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &change);
@@ -84,6 +89,21 @@ fn consumer_that_is_ahead_of_a_promoted_slave_skips_nothing() {
         cluster.promote(1).await;
         assert_nothing_is_skipped(&cluster).await;
     });
+}
+
+#[test]
+fn consumer_that_is_ahead_of_a_slave_with_a_masters_settings_skips_nothing() {
+    for has_replication in [true, false] {
+        failover::run(1, async |cluster| {
+            cluster.start(0, BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) });
+            cluster.start(1, cluster.replica(1));
+            cluster.control.sleep(20 * SECOND).await;
+            let mut master = former_slave(&cluster);
+            master.ha_listen.take_if(|_| !has_replication);
+            lose_tail(&cluster, master).await;
+            assert_nothing_is_skipped(&cluster).await;
+        });
+    }
 }
 
 #[test]
@@ -447,6 +467,23 @@ fn promotion_after_a_graceful_shutdown_moves_no_consumer() {
         cluster.promote(1).await;
         cluster.reconfigure(1, cluster.replica(1));
         cluster.control.sleep(10 * SECOND).await;
+        for body in NEW {
+            cluster.send(1, body).await;
+        }
+        assert_eq!(pull(&cluster, 1, "CG", 3).await.bodies(), NEW[2..]);
+        assert!(!cluster.reports(Kind::LostTail).await);
+    });
+}
+
+#[test]
+fn new_broker_role_after_a_graceful_shutdown_moves_no_consumer() {
+    failover::run(16, async |cluster| {
+        cluster.start(1, cluster.replica(1));
+        run_master_once(&cluster, "old").await;
+        for _ in 0..2 {
+            cluster.reconfigure(1, former_slave(&cluster));
+            cluster.control.sleep(10 * SECOND).await;
+        }
         for body in NEW {
             cluster.send(1, body).await;
         }
