@@ -103,6 +103,8 @@ pub(crate) struct Session {
     /// The registrations that the current upstream still lacks.
     replay: VecDeque<(Head, Bytes)>,
     replay_retries: u8,
+    /// The time at which the replayed registrations expire, unless the client has sent a frame since.
+    replay_expiry: Option<Monotonic>,
     callbacks: Callbacks,
     is_stopping: bool,
     has_ended_java_pull: bool,
@@ -119,6 +121,7 @@ impl Session {
         now: Monotonic,
     ) -> Result<(), InvalidFrame> {
         let head = Head::scan(frame).ok_or(InvalidFrame::Header)?;
+        self.replay_expiry = None;
         if head.is_response() {
             self.callbacks.relay_response(head, frame, &mut self.to_broker);
         } else if policy::is_lookup(head.code)
@@ -252,6 +255,7 @@ impl Session {
         self.replay_retries = 0;
         self.registrations.prune(now);
         self.replay = self.registrations.frames();
+        self.replay_expiry = self.registrations.expiry();
         self.continue_replay(now);
     }
 
@@ -298,6 +302,12 @@ impl Session {
         match self.link {
             Link::Replaying(deadline) if now >= deadline => self.on_disconnected(),
             Link::BackingOff(deadline) if now >= deadline => self.continue_replay(now),
+            // The broker measures a replayed heartbeat's age from the replay, so it would let a dead
+            // consumer keep its queues for twice the usual time.
+            Link::Up if self.replay_expiry.is_some_and(|expiry| now >= expiry) => {
+                self.registrations.prune(now);
+                self.on_disconnected();
+            }
             Link::Up if self.review_at.is_some_and(|due| now >= due) => self.review_pending(now),
             Link::Draining(deadline) if now >= deadline || self.is_drained() => {
                 self.on_disconnected()
@@ -322,7 +332,7 @@ impl Session {
                 Some(deadline.min(self.next_expiry.unwrap_or(deadline)))
             }
             Link::Down => self.next_expiry,
-            Link::Up => self.review_at,
+            Link::Up => self.review_at.into_iter().chain(self.replay_expiry).min(),
         }
     }
 

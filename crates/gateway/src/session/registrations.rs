@@ -84,6 +84,11 @@ impl Registrations {
         }
     }
 
+    /// Returns the time at which the last frame expires.
+    pub(super) fn expiry(&self) -> Option<Monotonic> {
+        self.entries.iter().map(|entry| entry.arrival + AGE_MAX).max()
+    }
+
     /// Returns the frames in their original order.
     pub(super) fn frames(&self) -> VecDeque<(Head, Bytes)> {
         self.entries.iter().map(|entry| (entry.head, entry.frame.clone())).collect()

@@ -167,6 +167,26 @@ fn the_latest_registration_of_each_group_is_replayed_first() {
 }
 
 #[test]
+fn a_replay_does_not_prolong_the_registration_of_a_silent_client() {
+    for is_alive in [false, true] {
+        let mut harness = Harness::with_pending(&[heartbeat(1, &["a"])]);
+        harness.broker_sends(&success(1));
+        harness.wait(100_000);
+        harness.reconnect();
+        harness.broker_sends(&success(1));
+        if is_alive {
+            harness.client_sends(&send(2).into_oneway());
+        }
+        harness.wait(19_999);
+        assert!(harness.session.is_connected());
+        assert_eq!(harness.session.deadline().is_none(), is_alive);
+        harness.wait(1);
+        assert_eq!(harness.session.is_connected(), is_alive);
+        assert_eq!(harness.session.needs_upstream(), is_alive);
+    }
+}
+
+#[test]
 fn a_pending_heartbeat_does_not_undo_an_unregistration() {
     let mut harness = Harness::with_pending(&[heartbeat(1, &["a"]), unregister(2, "a")]);
     harness.reconnect();
