@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// restarts.
 pub const PROMOTION: u64 = 1_000_000;
 /// A difference in terms that only a restore or `accept-loss` explains.
-pub const SKIPPED_TERMS_MIN: u64 = 500_000;
+pub const SKIPPED_TERMS_MIN: u64 = protocol::leader::TAKEOVER_STEP_MIN;
 /// The base of elected leaders' epoch numbers. It exceeds all other epoch numbers, because a
 /// master-slave pair can be converted to a replica group.
 const ELECTION: u64 = 1 << 40;

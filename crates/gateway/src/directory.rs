@@ -166,7 +166,8 @@ impl Directory {
         let round_trips = self.round_trips.lock();
         let ranked = views.iter().filter_map(|(server, view)| {
             let distance = round_trips.get(server).map(|time| time.as_millis() / DISTANCE_STEP_MS);
-            Some(((Reverse(view.as_ref()?.count_leaders(&all)), distance), server))
+            let view = view.as_ref()?;
+            Some(((Reverse(view.count_leaders(&all)), view.lists_old_site(&all), distance), server))
         });
         BTreeSet::from_iter(ranked).into_iter().map(|(_, server)| server.clone()).collect()
     }

@@ -9,16 +9,23 @@ use runtime::Monotonic;
 use crate::table::{LiveBroker, RouteTable};
 
 impl RouteTable {
-    /// Returns the claim of each registered master, by broker name.
+    /// Returns the claim of each registered master, by broker name. A replica group without a
+    /// registered master has the epoch of its last leader.
     pub(crate) fn claims(&self, now: Monotonic) -> BTreeMap<String, Claim> {
         let mut claims = BTreeMap::new();
         for name in self.brokers.keys() {
-            let Some(master) = self.live_master(name) else { continue };
             let mut claim = Claim::default();
             claim.epoch = self.epochs.get(name).copied();
-            claim.is_elected = master.is_member;
-            claim.pair_log.clone_from(&master.pair_log);
-            claim.age_ms = now.since(master.confirmed_at).as_millis() as u64;
+            if let Some(master) = self.live_master(name) {
+                claim.is_elected = master.is_member;
+                claim.pair_log.clone_from(&master.pair_log);
+                claim.age_ms = now.since(master.confirmed_at).as_millis() as u64;
+            } else if self.members.contains_key(name) {
+                // Only an elected leader registers its members.
+                claim.is_elected = true;
+            } else {
+                continue;
+            }
             claims.insert(name.clone(), claim);
         }
         claims

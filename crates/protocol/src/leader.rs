@@ -33,7 +33,11 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
 /// notices the loss of its quorum much sooner.
 const OUTLAST_MIN: Duration = Duration::from_secs(15);
 
-/// A name server's evidence that the master in its list leads.
+/// The smallest step between two epochs that a takeover, `accept-loss` or a restore makes.
+pub const TAKEOVER_STEP_MIN: u64 = 500_000;
+
+/// A name server's evidence that the master in its list leads. A replica group that has no listed
+/// master keeps the epoch of its last leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -61,6 +65,12 @@ impl Claim {
     /// The replaced master of a pair still accepts sends, so it must lose even to a silent successor.
     fn is_promoted_over(&self, other: &Self) -> bool {
         self.pair_log.is_some() && self.pair_log == other.pair_log && self.epoch > other.epoch
+    }
+
+    /// The old site of a takeover keeps its quorum, so it must lose even while the new site has no leader.
+    fn has_taken_over(&self, other: &Self) -> bool {
+        let step = self.epoch.zip(other.epoch).map_or(0, |(own, old)| own.saturating_sub(old));
+        self.is_elected && other.is_elected && step >= TAKEOVER_STEP_MIN
     }
 
     /// The epochs of a restored group or a replaced log are lower than those of its stopped predecessor.
@@ -121,6 +131,12 @@ impl Listing {
         self.brokers.broker_addr_table.keys().filter(has_leader).count()
     }
 
+    /// Returns true if this listing routes clients to a site that one of `all` knows to be taken over.
+    pub fn lists_old_site(&self, all: &[&Self]) -> bool {
+        let mut claims = self.claims.iter().filter(|(name, _)| self.master(name).is_some());
+        claims.any(|(name, claim)| is_taken_over(all, name, claim))
+    }
+
     fn candidate(&self, name: &str) -> Option<Candidate> {
         let address = self.master(name)?.to_owned();
         Some(Candidate { address, claim: self.claims.get(name).cloned(), listings: 1 })
@@ -160,10 +176,18 @@ pub fn select(listings: &[&Listing], name: &str) -> Vec<Candidate> {
             None => candidates.push(listed),
         }
     }
+    candidates.retain(|candidate| {
+        !candidate.claim.as_ref().is_some_and(|claim| is_taken_over(listings, name, claim))
+    });
     eliminate(&mut candidates, Claim::is_promoted_over);
     eliminate(&mut candidates, Claim::outlasts);
     eliminate(&mut candidates, Claim::outranks);
     candidates
+}
+
+fn is_taken_over(listings: &[&Listing], name: &str, claim: &Claim) -> bool {
+    let mut rivals = listings.iter().filter_map(|listing| listing.claims.get(name));
+    rivals.any(|rival| rival.has_taken_over(claim))
 }
 
 /// Removes each candidate whose claim another claim `beats`.
@@ -199,7 +223,8 @@ pub fn best_namesrv<'a>(
         }
     }
     let all: Vec<&Listing> = listings.iter().map(|(_, listing)| listing).collect();
-    let (best, _) = listings.iter().rev().max_by_key(|(_, listing)| listing.count_leaders(&all))?;
+    let rank = |listing: &Listing| (listing.count_leaders(&all), !listing.lists_old_site(&all));
+    let (best, _) = listings.iter().rev().max_by_key(|(_, listing)| rank(listing))?;
     Some(String::clone(best))
 }
 
@@ -254,6 +279,7 @@ mod tests {
             ("an election", elected(3, 4), elected(2, 0)),
             ("no quorum anywhere", elected(3, 60), elected(2, 70)),
             ("a restored group", elected(2, 1), elected(9, 30)),
+            ("a new site without a quorum", elected(TAKEOVER_STEP_MIN + 2, 30), elected(2, 0)),
             ("a silent promoted slave", paired("x", 3, 100), paired("x", 2, 0)),
             ("a replaced log", paired("y", 1, 1), paired("x", 9, 30)),
             ("an empty volume beside the master", paired("x", 9, 4), paired("y", 1, 0)),
@@ -267,6 +293,18 @@ mod tests {
                 assert_eq!(Vec::from_iter(selected), ["winner"], "{case}");
                 assert_eq!(loser.count_leaders(&all), 0, "{case}");
             }
+        }
+    }
+
+    #[test]
+    fn an_old_site_is_not_selected_while_the_new_site_elects_a_leader() {
+        let old_site = listing("old", Some(elected(2, 0)));
+        for (epoch, is_takeover) in [(3, false), (TAKEOVER_STEP_MIN + 2, true)] {
+            let mut electing = Listing::default();
+            electing.claims.insert("a".to_owned(), elected(epoch, 0));
+            let all = [&old_site, &electing];
+            assert_eq!(select(&all, "a").is_empty(), is_takeover);
+            assert_eq!(all.map(|listing| listing.lists_old_site(&all)), [is_takeover, false]);
         }
     }
 

@@ -16,6 +16,7 @@ use protocol::header::{
     UnregisterBrokerRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
 use protocol::known_brokers::{DECOMMISSIONED_FIELD, LOG_FIELD, LOGS, MEMBERS_FIELD};
+use protocol::leader::{self, Listing, TAKEOVER_STEP_MIN};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use sim::{Node, World};
@@ -158,6 +159,32 @@ fn no_route_leads_to_a_standby_even_if_only_the_standby_is_registered() {
         let request = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
         assert_eq!(standby.call(request).await.response_code(), ResponseCode::SYSTEM_ERROR);
     });
+}
+
+#[test]
+fn a_group_without_a_leader_still_outranks_the_site_that_it_has_taken_over() {
+    let (old_site, new_site) = (("10.0.1.2:10911", 7), (BROKER, 7 + TAKEOVER_STEP_MIN));
+    let [old, new] = [old_site, new_site].map(|(address, epoch)| {
+        let fixture = fixture(1);
+        fixture.world.block_on(async {
+            let _namesrv = fixture.start().await;
+            let (leader, follower) = (fixture.broker(), fixture.client());
+            let mut request = registration(0, address);
+            request.ext_fields.insert(MEMBERS_FIELD, "1,2,3");
+            request.ext_fields.insert("writeNames", "0");
+            request.ext_fields.insert("epoch", epoch.to_string());
+            leader.call(request).await;
+            follower.register(2, "10.0.0.3:10911").await;
+            if address == BROKER {
+                fixture.world.kill(&fixture.broker);
+                fixture.world.sleep(Duration::from_secs(2)).await;
+            }
+            Listing::decode(&follower.call(Listing::request()).await).unwrap()
+        })
+    });
+    assert_eq!(new.master("broker-a"), None);
+    assert_eq!(leader::select(&[&old], "broker-a").len(), 1);
+    assert!(leader::select(&[&old, &new], "broker-a").is_empty());
 }
 
 #[test]
