@@ -6,7 +6,7 @@ use message::{PhysicalOffset, QueueOffset, SysFlag};
 
 use crate::disk::{DiskImage, NodeDisk};
 use crate::identity::Identity;
-use crate::testing::{LOG, message};
+use crate::testing::{LOG, append_record, message};
 
 /// A half message in a [`HalfLog`].
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +55,12 @@ impl HalfLog {
     /// Appends the record that discards `half`, without an op record.
     pub(crate) fn aside(&mut self, half: Half, store_ms: u64) {
         self.put("TRANS_CHECK_MAX_TIME_TOPIC", Some(half.op), (0, store_ms), (0, 0));
+    }
+
+    /// Appends the state record that releases the log up to its current end.
+    pub(crate) fn release(&mut self) {
+        let body = format!(r#"{{"version":1,"changes":[],"release":{}}}"#, self.log.len());
+        append_record(&mut self.log, message::topic::STATE, &body, "");
     }
 
     /// Sets the offsets below which the next startup may skip half messages and op records.

@@ -52,6 +52,15 @@ impl World<'_> {
         self.cluster.values().find(has_one).map_or(&[], |broker| &broker.copies)
     }
 
+    /// Returns true if a replica of the broker of `node` was detached at some time in `period`.
+    pub fn had_detached_replica(&self, node: &str, period: (u64, u64)) -> bool {
+        self.ledger.detachments.iter().any(|detachment| {
+            detachment.period.0 <= period.1
+                && period.0 <= detachment.period.1
+                && self.copies_with(node).iter().any(|replica| replica.node == detachment.node)
+        })
+    }
+
     /// Returns the faults that can have affected what the broker of `node` wrote to its log: those of
     /// each replica that was the master or leader at the time of the fault or later.
     pub(crate) fn faults_of_writers(&self, node: &str) -> impl Iterator<Item = &Entry> {

@@ -1,10 +1,10 @@
 //! Delayed and transactional messages reach their topics, even if retention runs meanwhile.
 
-use crate::disk::{Delayed, HALF, Halves};
+use crate::disk::{Delayed, HALF, Halves, LogScan, Record};
 use crate::fault_free::Faults;
 use crate::history::What;
 use crate::invariant::{Claim, Found, Rule};
-use crate::model::Model;
+use crate::model::{Log, Model};
 use crate::world::SETTLE_MS;
 
 pub(super) const RULES: &[Rule] = &[
@@ -20,16 +20,17 @@ const PENDING: Claim = Claim {
     id: "Y7",
     sentence: "Retention deletes no pending delayed message and no pending half message.",
     source: "messages can be delayed for years, but the log is retained for 72 h",
-    limits: "Checked on every running replica at the end of the run.",
+    limits: "Checked on every running replica at the end of the run. A pair can lose the record that \
+             resolved a message after it has released that message.",
 };
 
 fn pending_survives_retention(model: &Model<'_>, found: &mut Found) {
     for log in &model.logs {
-        let (delayed, halves) = (Delayed::of(&log.complete.log), Halves::of(&log.complete.log));
         let start = log.disks.iter().map(|disk| disk.log.start).max().unwrap_or(0);
-        for record in delayed.undelivered().map(|it| it.record).chain(halves.undecided()) {
+        for record in pending_in(&log.complete.log) {
             let Some(sent) = record.id.and_then(|id| model.history.sent(id)) else { continue };
-            found.check(record.address >= start, sent.indices(), || {
+            let is_legal = record.address >= start || was_resolved_at_release(log, record);
+            found.check(is_legal, sent.indices(), || {
                 format!(
                     "{} was pending in {} at {}, but the log starts at {start}",
                     sent.id, record.topic, record.address
@@ -37,6 +38,25 @@ fn pending_survives_retention(model: &Model<'_>, found: &mut Found) {
             });
         }
     }
+}
+
+fn pending_in(log: &LogScan) -> Vec<&Record> {
+    let (delayed, halves) = (Delayed::of(log), Halves::of(log));
+    delayed.undelivered().map(|waiting| waiting.record).chain(halves.undecided()).collect()
+}
+
+/// Returns true if `record` was no longer pending in a log whose release of it was legally truncated.
+fn was_resolved_at_release(log: &Log<'_>, record: &Record) -> bool {
+    let mut releases = log.releases.iter().filter(|release| release.to > record.address);
+    releases.any(|release| {
+        let path = log.tree.path_to(Some(release.index));
+        let mut earlier = log.complete.log.clone();
+        earlier.records = path.iter().map(|written| written.record.clone()).collect();
+        let is_same = |other: &Record| other.bytes == record.bytes;
+        log.truncation_of(&log.tree.records[release.index]).is_some()
+            && earlier.records.iter().any(is_same)
+            && !pending_in(&earlier).into_iter().any(is_same)
+    })
 }
 
 const TIMELY: Claim = Claim {

@@ -365,6 +365,26 @@ fn a_delayed_message_is_kept_and_delivered_on_time() {
 }
 
 #[test]
+fn a_failover_may_lose_the_rollback_of_a_released_half_message() {
+    detects("Y7", Run::pair, |run, has_bug| {
+        let mut shared = HalfLog::default();
+        let half = shared.half(run.half(0).0.op, 5);
+        let mut lost = shared.clone();
+        if !has_bug {
+            lost.op(half, 6);
+        }
+        lost.release();
+        run.write("n", &lost.disk().image);
+        let mut promoted = NodeDisk { node: "slave".into(), ..shared.disk() };
+        run.write("slave", &promoted.image);
+        run.pass(10);
+        run.fault_on("slave", Fault::Leads { held_to: promoted.log.end });
+        promoted.log.start += 1;
+        run.quiet(&[promoted]);
+    });
+}
+
+#[test]
 fn a_commit_stores_its_message() {
     detects("T1", sync, |run, has_bug| {
         let (mut log, (id, _)) = (HalfLog::default(), run.half(0));

@@ -50,7 +50,10 @@ impl Wholeness {
             .rfind(|it| it.fault == Fault::DiskLost)
             .map_or(0, |it| it.at_ms);
         let acknowledged = watch.history().all_sent().filter(|sent| {
-            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms)
+            // D1 and ST2 check the messages that a detached replica may have acknowledged.
+            let is_from_group =
+                |ended_ms| !watch.world().had_detached_replica(node, (sent.started_ms, ended_ms));
+            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms && is_from_group(it.at_ms))
                 && sent.waits
                 && sent.class() == Class::Ok
         });

@@ -3,6 +3,7 @@
 use invariants::history::EDITED_ACCOUNT;
 use sim::Node;
 use sim::fault::lost_files;
+use store::checked_file;
 
 use super::super::config::{ACCOUNTS, ACL_FILE};
 use super::super::servers::Server;
@@ -63,7 +64,7 @@ impl Director {
     pub(super) fn record_lost_edits(&mut self, node: &Node) {
         let files = self.control.disk_image(node).cache;
         let mut histories = files.iter().filter(|(path, _)| path.starts_with(HISTORY_FILE));
-        if histories.any(|(_, text)| serde_json::from_slice::<serde_json::Value>(text).is_ok()) {
+        if histories.any(|(_, text)| checked_file::decode::<serde_json::Value>(text).is_ok()) {
             return;
         }
         let others = self.group_of(node.name()).into_iter().filter(|other| other != node);
