@@ -105,6 +105,8 @@ impl Ha {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
             state.was_slave = term.is_none();
+            // Two masters can use the same epoch number.
+            state.handover_epoch = None;
             state.master_stopped_at = None;
             state.attach(term.is_some());
             let is_new = term.is_none() && hello.first == hello.end;

@@ -98,6 +98,8 @@ impl Ha {
         let (mut from, mut to) = split(stream.map_err(|error| error.to_string())?);
         self.0.store.set_awaits_releases(false);
         self.save_catch_up_target(range.end).await?;
+        let saved = self.update_state(|state| state.was_slave = true).await;
+        saved.map_err(|error| format!("failed to save the replication state: {error}"))?;
         self.record_connected(master);
         tracing::info!(master, from = end, "following a master of RocketMQ");
         let ended = tokio::select! {

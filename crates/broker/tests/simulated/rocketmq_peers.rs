@@ -229,6 +229,20 @@ fn a_slave_that_keeps_up_with_a_busy_rocketmq_master_has_no_gap() {
 }
 
 #[test]
+fn a_slave_of_rocketmq_with_a_new_broker_role_records_a_lost_tail() {
+    run(1, async |cluster| {
+        start_migration(&cluster).await;
+        stop_master(&cluster).await;
+        let mut master = cluster.replica(1);
+        (master.role, master.id, master.ha_master) = (broker::Role::AsyncMaster, 0, None);
+        cluster.start(1, master);
+        cluster.sleep(10).await;
+        let findings = admin(&cluster).check_cluster().await.unwrap().findings;
+        assert!(findings.iter().any(|finding| finding.kind == Kind::LostTail), "{findings:?}");
+    });
+}
+
+#[test]
 fn a_slave_that_has_stopped_following_rocketmq_needs_accept_loss() {
     run(2, async |cluster| {
         let master = start_migration(&cluster).await;
