@@ -12,7 +12,7 @@ use runtime::Monotonic;
 
 use super::callbacks::Callbacks;
 use super::policy;
-use super::registrations::Registrations;
+use super::registrations::{AGE_MAX, Registrations};
 use super::request::{FORWARD_TIMEOUT, Request};
 use super::store_host;
 use crate::frames::InvalidFrame;
@@ -103,7 +103,9 @@ pub(crate) struct Session {
     /// The registrations that the current upstream still lacks.
     replay: VecDeque<(Head, Bytes)>,
     replay_retries: u8,
-    /// The time at which the replayed registrations expire, unless the client has sent a frame since.
+    /// The time of the client's last frame.
+    client_frame_at: Monotonic,
+    /// The time at which the replayed registrations expire, unless the client sends another frame.
     replay_expiry: Option<Monotonic>,
     callbacks: Callbacks,
     is_stopping: bool,
@@ -121,6 +123,7 @@ impl Session {
         now: Monotonic,
     ) -> Result<(), InvalidFrame> {
         let head = Head::scan(frame).ok_or(InvalidFrame::Header)?;
+        self.client_frame_at = now;
         self.replay_expiry = None;
         if head.is_response() {
             self.callbacks.relay_response(head, frame, &mut self.to_broker);
@@ -255,7 +258,7 @@ impl Session {
         self.replay_retries = 0;
         self.registrations.prune(now);
         self.replay = self.registrations.frames();
-        self.replay_expiry = self.registrations.expiry();
+        self.replay_expiry = (!self.replay.is_empty()).then(|| self.client_frame_at + AGE_MAX);
         self.continue_replay(now);
     }
 

@@ -14,7 +14,7 @@ use runtime::Monotonic;
 use crate::scan::{Head, decode};
 
 /// The age at which a broker also expires a heartbeat.
-const AGE_MAX: Duration = Duration::from_secs(120);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(120);
 /// The maximum number of frames.
 const FRAMES_MAX: usize = 256;
 /// The maximum memory of the frames, in bytes. It fits the largest heartbeat.
@@ -82,11 +82,6 @@ impl Registrations {
             self.retained_len -= oldest.retained_len();
             self.entries.pop_front();
         }
-    }
-
-    /// Returns the time at which the last frame expires.
-    pub(super) fn expiry(&self) -> Option<Monotonic> {
-        self.entries.iter().map(|entry| entry.arrival + AGE_MAX).max()
     }
 
     /// Returns the frames in their original order.

@@ -172,14 +172,16 @@ fn a_replay_does_not_prolong_the_registration_of_a_silent_client() {
         let mut harness = Harness::with_pending(&[heartbeat(1, &["a"])]);
         harness.broker_sends(&success(1));
         harness.wait(100_000);
-        harness.reconnect();
-        harness.broker_sends(&success(1));
+        harness.session.on_disconnected();
         if is_alive {
             harness.client_sends(&send(2).into_oneway());
         }
+        harness.connect();
+        harness.broker_sends(&success(1));
         harness.wait(19_999);
         assert!(harness.session.is_connected());
-        assert_eq!(harness.session.deadline().is_none(), is_alive);
+        let is_due = harness.session.deadline() == Some(harness.now + Duration::from_millis(1));
+        assert_eq!(is_due, !is_alive);
         harness.wait(1);
         assert_eq!(harness.session.is_connected(), is_alive);
         assert_eq!(harness.session.needs_upstream(), is_alive);
