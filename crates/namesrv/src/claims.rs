@@ -16,14 +16,12 @@ impl RouteTable {
         for name in self.brokers.keys() {
             let mut claim = Claim::default();
             claim.epoch = self.epochs.get(name).copied();
+            claim.group_log = self.group_logs.get(name).cloned();
             if let Some(master) = self.live_master(name) {
                 claim.is_elected = master.is_member;
                 claim.pair_log.clone_from(&master.pair_log);
                 claim.age_ms = now.since(master.confirmed_at).as_millis() as u64;
-            } else if self.members.contains_key(name) {
-                // Only an elected leader registers its members.
-                claim.is_elected = true;
-            } else {
+            } else if claim.group_log.is_none() {
                 continue;
             }
             claims.insert(name.clone(), claim);

@@ -38,6 +38,8 @@ pub struct RouteTable {
     pub(crate) slave_topics: BTreeMap<String, Vec<String>>,
     /// The master's epoch for each broker name, if the master reported one.
     pub(crate) epochs: BTreeMap<String, u64>,
+    /// The log id of each broker name whose last master was elected.
+    pub(crate) group_logs: BTreeMap<String, String>,
     /// When a conflict over each broker name and id was last reported.
     pub(crate) conflicts_reported: BTreeMap<(String, i64), Monotonic>,
 }
@@ -143,6 +145,7 @@ impl RouteTable {
         self.members.remove(broker_name);
         self.slave_topics.remove(broker_name);
         self.epochs.remove(broker_name);
+        self.group_logs.remove(broker_name);
         self.conflicts_reported.retain(|(name, _), _| name != broker_name);
         self.topics.retain(|_, brokers| {
             brokers.remove(broker_name);

@@ -48,6 +48,8 @@ pub struct Claim {
     pub is_elected: bool,
     /// The log id, if the master belongs to a pair.
     pub pair_log: Option<String>,
+    /// The log id, if the master is elected. Name servers before 0.5.0 omit it.
+    pub group_log: Option<String>,
     /// The time since the master last confirmed its role, and its quorum if it needs one.
     pub age_ms: u64,
 }
@@ -70,7 +72,7 @@ impl Claim {
     /// The old site of a takeover keeps its quorum, so it must lose even while the new site has no leader.
     fn has_taken_over(&self, other: &Self) -> bool {
         let step = self.epoch.zip(other.epoch).map_or(0, |(own, old)| own.saturating_sub(old));
-        self.is_elected && other.is_elected && step >= TAKEOVER_STEP_MIN
+        self.group_log.is_some() && self.group_log == other.group_log && step >= TAKEOVER_STEP_MIN
     }
 
     /// The epochs of a restored group or a replaced log are lower than those of its stopped predecessor.
@@ -266,16 +268,20 @@ mod tests {
     }
 
     fn elected(epoch: u64, age_s: u64) -> Claim {
-        Claim { epoch: Some(epoch), is_elected: true, pair_log: None, age_ms: age_s * 1_000 }
+        let (epoch, group_log) = (Some(epoch), Some("x".to_owned()));
+        Claim { epoch, is_elected: true, pair_log: None, group_log, age_ms: age_s * 1_000 }
     }
 
     fn paired(log: &str, epoch: u64, age_s: u64) -> Claim {
-        Claim { is_elected: false, pair_log: Some(log.to_owned()), ..elected(epoch, age_s) }
+        let pair_log = Some(log.to_owned());
+        Claim { is_elected: false, pair_log, group_log: None, ..elected(epoch, age_s) }
     }
 
     #[test]
     fn the_better_claim_wins_in_any_order_and_against_a_majority() {
+        let on_empty_disks = Claim { group_log: Some("y".to_owned()), ..elected(1, 0) };
         for (case, winner, loser) in [
+            ("a new log after a takeover", on_empty_disks, elected(TAKEOVER_STEP_MIN + 2, 30)),
             ("an election", elected(3, 4), elected(2, 0)),
             ("no quorum anywhere", elected(3, 60), elected(2, 70)),
             ("a restored group", elected(2, 1), elected(9, 30)),

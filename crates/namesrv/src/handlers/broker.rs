@@ -83,6 +83,11 @@ pub(crate) fn register(
         return Ok(with_leader(rejection.with_remark(remark)));
     }
     table.record_mode(&address, write_names.is_some(), log.as_ref());
+    if let Some(log) = log.as_ref().filter(|_| write_names.is_some()) {
+        table.group_logs.insert(header.broker_name.clone(), log.id.clone());
+    } else if is_master {
+        table.group_logs.remove(&header.broker_name);
+    }
     if let Some(live) = table.live.get_mut(&address) {
         live.is_catching_up = request.ext_fields.get(known_brokers::CATCHING_UP_FIELD).is_some();
     }

@@ -170,7 +170,7 @@ fn a_group_without_a_leader_still_outranks_the_site_that_it_has_taken_over() {
             let _namesrv = fixture.start().await;
             let (leader, follower) = (fixture.broker(), fixture.client());
             let mut request = registration(0, address);
-            request.ext_fields.insert(MEMBERS_FIELD, "1,2,3");
+            request.ext_fields.insert(LOG_FIELD, "log:0:0");
             request.ext_fields.insert("writeNames", "0");
             request.ext_fields.insert("epoch", epoch.to_string());
             leader.call(request).await;
