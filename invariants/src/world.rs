@@ -52,13 +52,12 @@ impl World<'_> {
         self.cluster.values().find(has_one).map_or(&[], |broker| &broker.copies)
     }
 
-    /// Returns true if a replica of the broker of `node` was detached at some time in `period`.
-    pub fn had_detached_replica(&self, node: &str, period: (u64, u64)) -> bool {
-        self.ledger.detachments.iter().any(|detachment| {
-            detachment.period.0 <= period.1
-                && period.0 <= detachment.period.1
-                && self.copies_with(node).iter().any(|replica| replica.node == detachment.node)
-        })
+    /// Returns the nodes that were detached from their replicas at some time in `period`.
+    pub fn detached_during(&self, period: (u64, u64)) -> impl Iterator<Item = &str> {
+        let overlaps = move |own: (u64, u64)| own.0 <= period.1 && period.0 <= own.1;
+        let detachments = self.ledger.detachments.iter();
+        let overlapping = detachments.filter(move |detachment| overlaps(detachment.period));
+        overlapping.map(|detachment| detachment.node.as_str())
     }
 
     /// Returns the faults that can have affected what the broker of `node` wrote to its log: those of

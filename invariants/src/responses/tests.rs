@@ -366,11 +366,11 @@ fn a_delayed_message_is_kept_and_delivered_on_time() {
 
 #[test]
 fn a_failover_may_lose_the_rollback_of_a_released_half_message() {
-    detects("Y7", Run::pair, |run, has_bug| {
+    let history = |run: &mut Run, is_rolled_back: bool, has_successor_deleted: bool| {
         let mut shared = HalfLog::default();
         let half = shared.half(run.half(0).0.op, 5);
         let mut lost = shared.clone();
-        if !has_bug {
+        if is_rolled_back {
             lost.op(half, 6);
         }
         lost.release();
@@ -379,9 +379,14 @@ fn a_failover_may_lose_the_rollback_of_a_released_half_message() {
         run.write("slave", &promoted.image);
         run.pass(10);
         run.fault_on("slave", Fault::Leads { held_to: promoted.log.end });
+        if has_successor_deleted {
+            run.fault_on("slave", Fault::Deleted(deletion()));
+        }
         promoted.log.start += 1;
         run.quiet(&[promoted]);
-    });
+    };
+    detects("Y7", Run::pair, |run, has_bug| history(run, !has_bug, false));
+    detects("Y7", Run::pair, |run, has_bug| history(run, true, has_bug));
 }
 
 #[test]

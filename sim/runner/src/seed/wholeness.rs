@@ -6,9 +6,12 @@ use std::sync::Arc;
 
 use invariants::Watch;
 use invariants::disk::{DiskImage, LogScan};
+use invariants::history::Sent;
 use invariants::ledger::Fault;
 use invariants::outcome::Class;
+use message::message_id;
 use runtime::sync::Mutex;
+use sim::Control;
 
 use super::divergence;
 use crate::outcome::BrokenInvariant;
@@ -34,7 +37,7 @@ impl Wholeness {
     /// Checks a member's report against the release records and the acknowledged messages.
     pub(crate) fn report(
         &mut self,
-        watch: &Watch,
+        (watch, control): (&Watch, &Control),
         (broker, node): (&str, &str),
         readiness: Readiness,
     ) {
@@ -50,12 +53,10 @@ impl Wholeness {
             .rfind(|it| it.fault == Fault::DiskLost)
             .map_or(0, |it| it.at_ms);
         let acknowledged = watch.history().all_sent().filter(|sent| {
-            // D1 and ST2 check the messages that a detached replica may have acknowledged.
-            let is_from_group =
-                |ended_ms| !watch.world().had_detached_replica(node, (sent.started_ms, ended_ms));
-            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms && is_from_group(it.at_ms))
+            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms)
                 && sent.waits
                 && sent.class() == Class::Ok
+                && !is_from_detached_replica(watch, control, sent)
         });
         let placed = acknowledged
             .filter_map(|sent| sent.placed())
@@ -101,4 +102,13 @@ impl Wholeness {
             events: Vec::new(),
         })
     }
+}
+
+/// Returns true if a detached replica has acknowledged `sent`. D1 and ST2 check such messages.
+fn is_from_detached_replica(watch: &Watch, control: &Control, sent: &Sent) -> bool {
+    let (Some(ended), Some(placed)) = (&sent.ended, sent.placed()) else { return false };
+    let Ok((host, _)) = message_id::decode(&placed.offset_message_id) else { return false };
+    let world = watch.world();
+    let mut detached = world.detached_during((sent.started_ms, ended.at_ms));
+    detached.any(|node| control.node(node).ip() == host.ip())
 }

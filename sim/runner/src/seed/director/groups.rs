@@ -73,7 +73,8 @@ impl Director {
             for readiness in reports {
                 self.observer.catch_up();
                 if let Some((broker, _)) = self.broker_of(node) {
-                    self.wholeness.report(self.observer.watch(), (&broker, node.name()), readiness);
+                    let run = (self.observer.watch(), &self.control);
+                    self.wholeness.report(run, (&broker, node.name()), readiness);
                 }
             }
         }
