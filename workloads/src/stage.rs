@@ -16,7 +16,7 @@ pub struct Stage {
     pub namesrv: Vec<String>,
     /// The client's credentials, for brokers that require authentication.
     pub credentials: Option<Credentials>,
-    /// Whether a broker's retention is short enough to delete segments during the run.
+    /// Whether a short retention or a full disk can make a broker delete segments during the run.
     pub has_retention: bool,
     /// The recorder for the client's events.
     pub recorder: Recorder,

@@ -369,9 +369,12 @@ impl Response {
         self.check("the code", self.code(), code)
     }
 
-    /// Returns a header field that the response must have.
+    /// Returns a header field that the response must have. An error without that field is well formed.
     pub(crate) fn field(&self, name: &str) -> Step<&str> {
         let value = self.command.ext_fields.get(name);
+        if value.is_none() {
+            self.has_code(ResponseCode::SUCCESS)?;
+        }
         value.ok_or_else(|| self.malformed(format!("{name} is missing")))
     }
 

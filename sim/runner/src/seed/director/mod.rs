@@ -103,7 +103,7 @@ pub(crate) struct Director {
     pub(crate) namesrv: Vec<String>,
     /// Whether the brokers have access control enabled.
     pub(crate) has_accounts: bool,
-    /// Whether a broker has a short retention.
+    /// Whether a short retention or a full disk can make a broker delete segments.
     pub(crate) has_retention: bool,
     /// Whether brokers restart without an inspection of their recovery.
     pub(crate) starts_directly: bool,
