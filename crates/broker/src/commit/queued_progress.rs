@@ -7,7 +7,21 @@ use store::AppendError;
 
 /// The progress that is not in the log yet. Its order relative to other changes does not matter.
 #[derive(Default)]
-pub(super) struct QueuedProgress(BTreeMap<QueueKey, Progress>);
+pub(super) struct QueuedProgress(BTreeMap<QueueKey, Queued>);
+
+struct Queued {
+    progress: Progress,
+    /// True if the progress replaces a higher end in the state.
+    is_lower: bool,
+}
+
+impl Queued {
+    /// Returns the entries of a record. The state lowers only an unlimited end, in every version.
+    fn entries(&self) -> impl Iterator<Item = Progress> {
+        let unlimited = Progress::new(self.progress.loss, Progress::UNLIMITED);
+        self.is_lower.then_some(unlimited).into_iter().chain([self.progress])
+    }
+}
 
 impl QueuedProgress {
     pub(super) fn is_empty(&self) -> bool {
@@ -15,7 +29,12 @@ impl QueuedProgress {
     }
 
     pub(super) fn insert(&mut self, consumer: QueueKey, progress: Progress) {
-        self.0.insert(consumer, progress);
+        self.0.entry(consumer).or_insert(Queued { progress, is_lower: false }).progress = progress;
+    }
+
+    /// Queues a progress that replaces a higher end.
+    pub(super) fn lower(&mut self, consumer: QueueKey, progress: Progress) {
+        self.0.insert(consumer, Queued { progress, is_lower: true });
     }
 
     /// Passes record bodies of up to `len_max` bytes to `append`. Keeps the rest after an error.
@@ -27,8 +46,10 @@ impl QueuedProgress {
         let mut count = self.0.len();
         while !self.is_empty() {
             let batch = self.0.iter().take(count);
-            let consumers =
-                batch.map(|(consumer, progress)| (consumer.clone(), *progress)).collect();
+            let mut consumers = Vec::new();
+            for (consumer, queued) in batch {
+                consumers.extend(queued.entries().map(|progress| (consumer.clone(), progress)));
+            }
             let resume = Change::LostTail(TailChange::Resume { consumers });
             let (body, _) = change::encode([&resume], len_max);
             if body.len() > len_max && count > 1 {

@@ -328,6 +328,12 @@ impl StateLog {
         self.queued.notify_one();
     }
 
+    /// Like [`StateLog::queue_progress`], but also replaces a higher end.
+    pub(crate) fn lower_progress(&self, consumer: QueueKey, progress: Progress) {
+        self.backlog.lock().progress.lower(consumer, progress);
+        self.queued.notify_one();
+    }
+
     /// Queues a follower's commits, except those that precede a reset or a deletion. Returns false if
     /// the call must be repeated, because such a change may not be applied yet or the queue is full.
     pub(crate) fn merge(&self, commits: &PendingCommits) -> bool {

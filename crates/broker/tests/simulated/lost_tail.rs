@@ -267,6 +267,23 @@ fn group_without_commits_reconnects_at_its_last_verified_pull() {
 }
 
 #[test]
+fn pulls_before_the_first_commit_do_not_validate_the_offset_of_a_former_owner() {
+    for restarts in [false, true] {
+        run(12, config(FlushMode::Async), async |scene| {
+            send_all(&scene, &["old"]).await;
+            let _broker = scene.power_cycle().await;
+            send_all(&scene, &NEW).await;
+            scene.pull(1).await;
+            scene.pull(5).await;
+            scene.control.sleep(SECOND).await;
+            scene.commit("CG", 2).await;
+            let _restarted = if restarts { Some(scene.restart().await) } else { None };
+            assert_eq!(moved_to(scene.another_client().pull(3).await), Some(2));
+        });
+    }
+}
+
+#[test]
 fn rewind_returns_to_the_messages_that_the_consumer_has_not_processed() {
     run(9, config(FlushMode::Async), async |scene| {
         send_all(&scene, &["processed", "buffered"]).await;

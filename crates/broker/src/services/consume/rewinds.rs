@@ -40,6 +40,8 @@ struct Resumed {
     /// The verified connections, and whether each has identified its client.
     connections: BTreeMap<u64, bool>,
     has_committed: bool,
+    /// True if the end was lowered, so that the state can still have a higher end.
+    is_lowered: bool,
     /// The time of the first verified pull after the trusted end.
     ahead_since: Option<Monotonic>,
 }
@@ -158,9 +160,7 @@ impl Rewinds {
         let mut trusted_end = self.trusted_end(&pull.topic, &consumer, loss).max(first);
         if follows_pulls && pull.queue_offset < trusted_end && trusted_end != Progress::UNLIMITED {
             // This pull does not continue the verified pulls, so it may be from another reader.
-            // The key names the group, but no host.
-            let without_progress = (format!("{} ", group.0), pull.queue_id);
-            trusted_end = self.recorded_end(&pull.topic, &without_progress).max(first);
+            trusted_end = self.end_without_progress(&pull.topic, &group).max(first);
         }
         let is_valid = pull.queue_offset <= trusted_end
             || self.is_verified(connection, client, &consumer, loss)
@@ -210,6 +210,9 @@ impl Rewinds {
     ) {
         let Some(loss) = self.loss_for(topic, group) else { return };
         let key = queue_key(topic, group, queue_id);
+        if offset >= 0 && self.committed_in((topic, group, queue_id)).is_none() {
+            self.forget_pulls(topic, &key, loss);
+        }
         let client = self.client_hash(group, connection);
         // POP consumers never commit, so this is a tool that moves their group.
         let moves_pop =
@@ -221,6 +224,23 @@ impl Rewinds {
         {
             self.update(topic, key, loss, |entry| entry.record_commit(offset));
         }
+    }
+
+    /// Discards the progress by pulls at a group's first commit. Such a group may not have processed
+    /// the messages that it has pulled.
+    fn forget_pulls(&self, topic: &str, group: &QueueKey, loss: u64) {
+        let end = self.end_without_progress(topic, group);
+        let trusted_end = self.trusted_end(topic, group, loss);
+        if trusted_end <= end || trusted_end == Progress::UNLIMITED {
+            return;
+        }
+        self.update(topic, group.clone(), loss, |entry| {
+            entry.progress.end = end;
+            entry.is_lowered = true;
+            if let Some(log) = self.log.as_ref().filter(|_| !self.has_unrecorded_loss()) {
+                log.lower_progress(group.clone(), entry.progress);
+            }
+        });
     }
 
     /// Returns the highest offset that an offset query may return. The new owner of a queue may
@@ -284,6 +304,12 @@ impl Rewinds {
     /// Returns the offset up to which any connection may continue. The result of a pull is no progress,
     /// because a consumer discards it when it loses the queue.
     fn trusted_end(&self, topic: &str, consumer: &QueueKey, loss: u64) -> i64 {
+        let lowered = |entry: &Resumed| entry.is_lowered.then_some(entry.progress.end);
+        if let Some(end) =
+            self.read(consumer, loss, lowered).flatten().filter(|_| self.log.is_some())
+        {
+            return end;
+        }
         // A follower's entry does not follow the commits that end an unlimited progress.
         let own = self.read(consumer, loss, |entry| entry.progress.end).filter(|end| {
             *end != Progress::UNLIMITED
@@ -306,12 +332,21 @@ impl Rewinds {
         unrecorded.into_iter().chain(recorded).min().unwrap_or(Progress::UNLIMITED)
     }
 
-    /// Returns the group's last commit, which may not be applied yet.
+    /// Returns the end that a group can trust before it has resumed.
+    fn end_without_progress(&self, topic: &str, group: &QueueKey) -> i64 {
+        // The key names the group, but no host.
+        self.recorded_end(topic, &(format!("{} ", group.0), group.1))
+    }
+
     fn committed(&self, pull: &PullMessageRequestHeader) -> Option<i64> {
-        let PullMessageRequestHeader { topic, consumer_group: group, queue_id, .. } = pull;
-        let key = queue_key(topic, group, *queue_id);
+        self.committed_in((&pull.topic, &pull.consumer_group, pull.queue_id))
+    }
+
+    /// Returns the group's last commit, which may not be applied yet.
+    fn committed_in(&self, (topic, group, queue_id): (&str, &str, i32)) -> Option<i64> {
+        let key = queue_key(topic, group, queue_id);
         let queued = self.log.as_ref().and_then(|log| log.queued_offset(&key));
-        queued.or_else(|| self.replica.machine.offset(topic, group, *queue_id))
+        queued.or_else(|| self.replica.machine.offset(topic, group, queue_id))
     }
 
     /// Undoes a stale commit, so that the next owner of the queue does not start there.
@@ -353,6 +388,7 @@ impl Rewinds {
             progress: Progress::new(loss, self.recorded_end(topic, &consumer)),
             connections: BTreeMap::new(),
             has_committed: false,
+            is_lowered: false,
             ahead_since: None,
         });
         change(entry);
