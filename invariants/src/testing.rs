@@ -367,12 +367,25 @@ impl Run {
         Self::copied(invariant, Replication::Raft)
     }
 
+    /// Like [`Run::elected`], with a buffer pool on each member.
+    pub(crate) fn elected_with_pools(invariant: impl Invariant + 'static) -> Self {
+        Self::copied_with(invariant, Replication::Raft, Some(COMMIT_MS))
+    }
+
     fn copied(invariant: impl Invariant + 'static, replication: Replication) -> Self {
+        Self::copied_with(invariant, replication, None)
+    }
+
+    fn copied_with(
+        invariant: impl Invariant + 'static,
+        replication: Replication,
+        commit_ms: Option<u64>,
+    ) -> Self {
         let copy = |node: &str| Replica {
             node: node.into(),
             flush: Flush::Async,
             horizon_ms: HORIZON_MS,
-            commit_ms: None,
+            commit_ms,
         };
         let mut broker = Broker::alone(copy("n"));
         broker.replication = replication;

@@ -122,6 +122,30 @@ pub(super) fn split_brains(kept: &[&Written], broker: &Broker, ledger: &Ledger) 
     truncations
 }
 
+/// Returns the losses of the buffer pools of detached replicas, which no other replica protects.
+pub(super) fn lost_buffers(tree: &LogTree, broker: &Broker, ledger: &Ledger) -> Vec<Truncated> {
+    let mut truncations = Vec::new();
+    for (replica, Detachment { node, period }) in all(broker, ledger) {
+        let Some(commit_ms) = broker.copies[replica].commit_ms else { continue };
+        let crashes = ledger.of(node).filter(|entry| {
+            matches!(entry.fault, Fault::ProcessKill | Fault::PowerLoss | Fault::DiskLost)
+                && (period.0 + 1..=period.1).contains(&entry.at_ms)
+        });
+        for crash in crashes {
+            let copies = tree.records.iter().filter_map(|written| written.copy_on(replica));
+            let writes = copies.map(|copy| copy.written_ms).filter(|at_ms| *at_ms <= crash.at_ms);
+            let from_ms = writes.max().unwrap_or(0).saturating_sub(commit_ms);
+            let period = (from_ms.max(period.0), crash.at_ms);
+            truncations.push(Truncated {
+                cause: Cause::Buffer,
+                permits: Level::Replicated,
+                period,
+            });
+        }
+    }
+    truncations
+}
+
 /// Returns the segments that detached replicas have deleted. A single broker needs no release record.
 pub(super) fn deletions<'a>(
     broker: &'a Broker,

@@ -96,6 +96,7 @@ impl<'a> Log<'a> {
             }
         }
         truncations.extend(detachment::split_brains(&kept, broker, ledger));
+        truncations.extend(detachment::lost_buffers(tree, broker, ledger));
         for fork in lost.keys().filter(|_| broker.replication != Replication::Raft) {
             truncations.extend(truncation::before_fork(
                 &tree.records[*fork],
@@ -205,7 +206,7 @@ impl<'a> Log<'a> {
                 written.copies.iter().map(|copy| &self.broker.copies[copy.replica].node);
             let is_undone = |rival: &&Written| {
                 self.broker.replication != Replication::Raft
-                    && rival.record.address == written.record.address
+                    && self.tree.start_of(rival) == self.tree.start_of(written)
                     && self.may_have_later_epoch(written, rival)
                     // A slave cannot rule out that its master stored a message later.
                     && (written.copies.len() > 1 || self.has_message_from(written))
@@ -214,7 +215,7 @@ impl<'a> Log<'a> {
                 && written.parent.is_none_or(is_on_path)
                 && (nodes.any(|node| self.ledger.was_detached(node)) || path.iter().any(is_undone))
         };
-        self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
+        self.tree.records.iter().filter(is_fork).map(|fork| self.tree.start_of(fork)).collect()
     }
 
     /// Returns true if the promotion or the startup of the writer of `written` followed that of `rival`.

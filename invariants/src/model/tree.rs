@@ -147,6 +147,12 @@ impl LogTree {
         indexes.map(|it| &self.records[*it]).filter(|it| it.record.bytes == record.bytes)
     }
 
+    /// Returns the log's end before `written`. It precedes the record if the record began a new segment.
+    pub(super) fn start_of(&self, written: &Written) -> u64 {
+        let parent = written.parent.map(|index| &self.records[index].record);
+        parent.map_or(written.record.address, |parent| parent.span().end)
+    }
+
     /// Returns `last` and its ancestors in log order.
     pub(crate) fn path_to(&self, last: Option<usize>) -> Vec<&Written> {
         let indexes = std::iter::successors(last, |index| self.records[*index].parent);

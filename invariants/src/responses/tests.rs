@@ -184,6 +184,18 @@ fn only_an_exit_explains_a_record_that_never_left_the_buffer_pool() {
 }
 
 #[test]
+fn only_a_detached_member_may_lose_the_records_in_its_buffer_pool() {
+    detects("D1", Run::elected_with_pools, |run, has_bug| {
+        run.detach(if has_bug { "slave" } else { "n" });
+        run.pass(10);
+        let id = run.begin(0);
+        run.end(id, Outcome::Ok(placed(0)));
+        run.fault(Fault::ProcessKill);
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
 fn a_success_needs_the_quorum_before_the_response() {
     detects("D14", Run::pair_in_sync, |run, has_bug| {
         run.send(0, 0);
