@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hotfire_client::{
     Client, DecommissionOptions, DecommissionState, DecommissionStatus, GroupChange, Master,
+    ScalingError,
 };
 use invariants::history::ClusterOp;
 use protocol::RequestCode;
@@ -192,6 +193,13 @@ impl Operator {
             }
         };
         let result = self.interrupt(command, wait_ms + 200).await;
+        if let Some(ScalingError::SoleTopics(topics)) =
+            result.as_ref().err().and_then(|error| error.downcast_ref())
+            && topics.iter().any(|topic| topic == IDLE_TOPIC)
+        {
+            // The new broker has lost its store since it joined.
+            join(client.clone(), &self.plan.brokers[0]).await?;
+        }
         if result.is_err() && !self.stage.quiet.is_stopped() && self.rng.chance(0.6) {
             admin.cancel_decommission(broker).await?;
             sometimes!("cluster: a decommission was cancelled");

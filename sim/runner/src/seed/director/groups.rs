@@ -1,6 +1,8 @@
 //! Watches the replica groups: finds their defects, or restarts a stopped group.
 
+use invariants::disk::LogScan;
 use invariants::promise::Replication;
+use sim::Node;
 
 use super::super::servers::Server;
 use super::Director;
@@ -38,6 +40,7 @@ impl Director {
         }
         self.attended_ms = now_ms;
         self.attend_pairs();
+        self.stop_empty_retired_slaves();
         if self.observer.watch().beyond_budget().is_none() {
             return;
         }
@@ -63,6 +66,22 @@ impl Director {
             {
                 self.ensure_master(&replicas);
             }
+        }
+    }
+
+    /// Stops the slaves of a decommissioned pair that have not replicated since they lost their disk.
+    /// Such a slave cannot find its unregistered master, so it stays listed until an operator stops it.
+    fn stop_empty_retired_slaves(&mut self) {
+        let history = self.observer.watch().history();
+        let is_stranded = |node: &Node| {
+            self.has_static_role(node)
+                && self.broker_of(node).is_some_and(|(name, _)| history.is_decommissioned(&name))
+                && LogScan::of(&self.control.disk_image(node).cache).records.is_empty()
+        };
+        let mut nodes = Vec::from_iter(self.servers.keys().cloned());
+        nodes.retain(is_stranded);
+        for node in nodes {
+            self.kill_permanently(&node);
         }
     }
 
