@@ -11,7 +11,7 @@ const CLAIM: Claim = Claim {
     sentence: "Pipelined sends on a connection to any member of a replica group are stored in \
                order, even across a handover.",
     source: "docs/internals/failover.md",
-    limits: "Covers acknowledged sends to an existing topic that wait at most 1 s for a new leader.",
+    limits: "Covers acknowledged sends to an existing topic that wait at most 1 s for a new leader or segment.",
 };
 
 fn on_response(_model: &Model<'_>, event: &Event, found: &mut Found) {

@@ -23,7 +23,7 @@ const SEGMENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum size of a record without its body, topic and properties: 91 bytes, plus 12 for each
 /// IPv6 host, 1 for a long topic, and the record checksum.
-const RECORD_HEAD_MAX: u64 = 116 + message::record::CHECKSUM_LEN as u64;
+pub(crate) const RECORD_HEAD_MAX: u64 = 116 + message::record::CHECKSUM_LEN as u64;
 
 /// Returns an upper bound on a record's length in bytes.
 fn record_len_max(message: &Append<'_>) -> u64 {

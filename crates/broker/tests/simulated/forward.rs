@@ -7,10 +7,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use broker::{BrokerConfig, Peers};
+use futures_util::future::join_all;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use runtime::sync::Mutex;
 use runtime::{Boxed, Runtime, TaskBackend, Tasks};
+use sim::fault::slow_disk;
 use sim::{Control, Node, World};
 use store::FlushMode;
 use tokio::io::AsyncWriteExt;
@@ -122,6 +124,30 @@ fn pipelined_sends_through_a_follower_keep_their_order() {
         run(seed, async |group| {
             let follower = (group.await_leader().await + 1) % HOSTS.len();
             assert_eq!(assert_ordered(&group.pipeline(follower, 1..60).await, seed), 59);
+        });
+    }
+}
+
+#[test]
+fn sends_that_wait_for_the_next_segment_keep_their_order() {
+    for (seed, distance) in [(0, 0), (1, 1), (2, 0), (3, 1)] {
+        run(seed, async |group| {
+            let leader = group.await_leader().await;
+            // This delays the creation of the third segment. The second is already prepared.
+            let delay = Duration::from_millis(250);
+            let third = format!("commitlog/{:020}", 128 << 10);
+            slow_disk::files(&group.control, &group.nodes[leader], &third, delay);
+            let index = (leader + distance) % HOSTS.len();
+            let mut bursts = Vec::new();
+            for burst in 0..60 {
+                let group = &group;
+                bursts.push(async move {
+                    group.control.sleep(Duration::from_millis(2) * burst).await;
+                    group.pipeline(index, 0..20).await
+                });
+            }
+            let results = Vec::from_iter(join_all(bursts).await.into_iter().flatten());
+            assert_eq!(assert_ordered(&results, seed), 1_200);
         });
     }
 }

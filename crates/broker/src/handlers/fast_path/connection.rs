@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::task::{self, Poll, Waker};
-use std::time::Duration;
 
 use protocol::RemotingCommand;
 use protocol::frame::Frame;
@@ -17,16 +16,13 @@ use crate::handlers::fast_path::commits::{self, OffsetResponses};
 use crate::handlers::fast_path::envelopes::Envelopes;
 use crate::handlers::fast_path::permissions::{self, Permissions};
 use crate::handlers::fast_path::sends::FastSendPath;
+use crate::handlers::fast_path::space_wait::{HOLD_MAX, SpaceWait};
 use crate::services::cluster::envelope::is_envelope;
 use crate::services::cluster::forward_auth::Handshake;
 use crate::services::cluster::forwarder::{Forwarder, is_send};
 use crate::services::send::prepare::Hosts;
 
-/// The maximum time for which a connection holds sends and stops reading while a new leader applies
-/// its log.
-const HOLD_MAX: Duration = Duration::from_secs(1);
-
-/// The sends that wait for a new leader. The ordinary path would resume them in any order.
+/// The sends that wait for a new leader or for space in the log. The ordinary path would resume them in any order.
 struct HeldSends {
     frames: Vec<Frame>,
     released: Boxed<'static, ()>,
@@ -57,7 +53,11 @@ pub(crate) struct ConnectionPath {
 
 impl ConnectionPath {
     pub(crate) fn new(cx: Arc<Context>, connection: Connection, hosts: Hosts) -> Self {
-        let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
+        let sends = cx.as_leader().map(|leader| {
+            let mut sends = FastSendPath::new(leader.sends.clone(), hosts);
+            sends.space = Some(SpaceWait::default());
+            sends
+        });
         let forwarder = cx.upstream().cloned().map(Forwarder::new);
         let (offset_responses, resumed, held, has_held) = Default::default();
         let throttled = ThrottledResponses::default();
@@ -142,12 +142,25 @@ impl ConnectionPath {
         };
         let envelopes = self.envelopes.get_or_insert_default();
         envelopes.accept(&self.cx, &self.connection, path, &mut self.permissions, frames, out);
+        self.hold_for_space(frames);
+    }
+
+    /// Removes the sends from `frames` and holds them, if the log has lacked space for them.
+    fn hold_for_space(&mut self, frames: &mut Vec<Frame>) {
+        let space = self.sends.as_mut().and_then(|sends| sends.space.as_mut());
+        let Some(deadline) = space.and_then(SpaceWait::take_deadline) else { return };
+        runtime::sometimes!("broker: a connection held its sends for the next segment");
+        let (clock, store) = (self.cx.clock.clone(), self.cx.store.clone());
+        let released = Box::pin(async move {
+            // The ordinary path reports a failed store, and a segment that is still not ready.
+            let _ = clock.timeout_at(deadline, store.segment_ready()).await;
+        });
+        self.held = Some(HeldSends { frames: take_sends(frames), released });
     }
 
     /// Removes the sends from `frames` and holds them until this leader has applied its log.
     fn hold_sends(&mut self, frames: &mut Vec<Frame>) {
-        let frames: Vec<Frame> =
-            frames.extract_if(.., |frame| is_send(frame) || is_envelope(frame)).collect();
+        let frames = take_sends(frames);
         if frames.is_empty() {
             return;
         }
@@ -171,6 +184,10 @@ impl ConnectionPath {
         self.resumed = None;
         Poll::Ready(())
     }
+}
+
+fn take_sends(frames: &mut Vec<Frame>) -> Vec<Frame> {
+    frames.extract_if(.., |frame| is_send(frame) || is_envelope(frame)).collect()
 }
 
 impl FastPath for ConnectionPath {
@@ -210,6 +227,7 @@ impl FastPath for ConnectionPath {
         if let Some(sends) = &mut self.sends {
             sends.serve(frames, read, skips_sends, out);
         }
+        self.hold_for_space(frames);
         // A commit must precede a later request of the same read, such as the release of a queue's lock.
         let is_about_offsets = |frame: &mut Frame| commits::may_be_about_offsets(frame);
         frames.splice(..0, denied.extract_if(.., is_about_offsets));

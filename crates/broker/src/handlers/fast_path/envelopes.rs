@@ -37,7 +37,7 @@ pub(super) struct Envelopes {
 
 impl Envelopes {
     /// Removes the envelopes from `frames` and starts their sends. Without `path`, rejects them, so
-    /// that the follower repeats them at the next leader.
+    /// that the follower repeats them at the next leader. Leaves the envelopes that await space in the log.
     pub(super) fn accept(
         &mut self,
         cx: &Arc<Context>,
@@ -49,7 +49,8 @@ impl Envelopes {
     ) {
         let shares_write = frames.len() > 1;
         frames.retain(|frame| {
-            if !envelope::is_envelope(frame) {
+            if !envelope::is_envelope(frame) || path.as_ref().is_ok_and(|path| path.awaits_space())
+            {
                 return true;
             }
             let Ok(mut request) = frame.decode() else { return true };
@@ -59,6 +60,7 @@ impl Envelopes {
                 (Ok(path), Some(sends)) if !sends.is_empty() => {
                     let count = sends.len();
                     let parts = start(cx, client, path, permissions, sends, shares_write);
+                    let Some(parts) = parts else { return true };
                     let response = success(&request);
                     self.unanswered += count;
                     self.pending.push(Box::pin(async move {
@@ -91,7 +93,8 @@ impl Envelopes {
     }
 }
 
-/// Appends the sends of one envelope. Returns a future of their responses.
+/// Appends the sends of one envelope. Returns a future of their responses, or `None` if all of them
+/// await space in the log.
 fn start(
     cx: &Arc<Context>,
     client: Connection,
@@ -99,7 +102,7 @@ fn start(
     permissions: &mut Permissions,
     mut sends: Vec<Frame>,
     shares_write: bool,
-) -> Boxed<'static, Vec<Part>> {
+) -> Option<Boxed<'static, Vec<Part>>> {
     // The frames are consecutive slices of the envelope, so their addresses identify them.
     let address = |frame: &Frame| frame.header.as_ptr().addr();
     let addresses: Vec<usize> = sends.iter().map(address).collect();
@@ -107,6 +110,9 @@ fn start(
     let mut responses = Outbox::new();
     let mut pending =
         path.serve_forwarded(client.client_addr(), &mut sends, shares_write, &mut responses);
+    if path.awaits_space() {
+        return None;
+    }
     let mut rest: FuturesUnordered<Boxed<'static, Option<Part>>> = FuturesUnordered::new();
     for frame in sends.into_iter().chain(denied) {
         let index = addresses.partition_point(|earlier| *earlier < address(&frame));
@@ -125,7 +131,7 @@ fn start(
         receiver
     });
     let clock = cx.clock.clone();
-    Box::pin(async move {
+    Some(Box::pin(async move {
         while pending.len() > 0 {
             std::future::poll_fn(|context| pending.poll(context, &mut responses)).await;
         }
@@ -140,7 +146,7 @@ fn start(
             parts.push(Part { send: None, hold, frames });
         }
         parts
-    })
+    }))
 }
 
 /// Serves the send at `index` on the ordinary path. Returns `None` if the send is oneway.

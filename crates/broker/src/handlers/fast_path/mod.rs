@@ -6,4 +6,5 @@ pub(crate) mod envelopes;
 pub(crate) mod permissions;
 pub(crate) mod senders;
 pub(crate) mod sends;
+mod space_wait;
 pub(crate) mod typed_sends;

@@ -4,7 +4,7 @@
 //! from the frame to the log, and all appends happen under one lock acquisition. A plain message
 //! costs no task, timer, lock or allocation of its own. Batches, delayed messages, half messages
 //! and transaction commits and rollbacks also take this path. Unusual sends (an unknown topic, no
-//! queue ID, an illegal size, a full segment) stay in `frames` for the ordinary path.
+//! queue ID, an illegal size) stay in `frames` for the ordinary path.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -28,6 +28,7 @@ use crate::commit::pending::{
 };
 use crate::commit::{ack, append};
 use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
+use crate::handlers::fast_path::space_wait::SpaceWait;
 use crate::handlers::transactions::decision_of;
 use crate::services::delay::recall::recall_handle;
 use crate::services::quotas::meters::{Excess, Meters};
@@ -43,6 +44,9 @@ const TARGETS_MAX: usize = 64;
 /// The size in bytes of the properties buffer that is retained between reads. Batches that would
 /// exceed it take the ordinary path.
 const BUFFER_MAX: usize = 1 << 20;
+
+/// The maximum length of a record without its body and properties, in bytes.
+const OVERHEAD_MAX: usize = append::RECORD_HEAD_MAX as usize + u8::MAX as usize;
 
 /// The sends of one connection to the leader.
 pub(crate) struct FastSendPath {
@@ -62,6 +66,8 @@ pub(crate) struct FastSendPath {
     pub(super) pending: PendingResponses,
     /// True if sends and commits take the ordinary path, which injects the faults of a chaos plan.
     is_disabled: bool,
+    /// `None` if the caller cannot hold sends.
+    pub(super) space: Option<SpaceWait>,
 }
 
 /// The working memory for one socket read. The connections of a thread use it in turn, so that it
@@ -173,7 +179,13 @@ impl FastSendPath {
             log_end,
             pending,
             is_disabled,
+            space: None,
         }
+    }
+
+    /// Returns true if the caller must hold the remaining sends until the log has space for them.
+    pub(super) fn awaits_space(&self) -> bool {
+        self.space.as_ref().is_some_and(SpaceWait::is_waiting)
     }
 
     /// Appends the sends and decisions in `frames`, which arrived at `read`, and removes them.
@@ -425,6 +437,17 @@ impl FastSendPath {
             deduplicator.prefetch(messages.filter_map(|message| message.fingerprint));
         }
         let mut appender = service.writer.lock_log()?;
+        if let Some(space) = &mut self.space {
+            let len_max = |send: &FastSend| {
+                let messages = buffer.messages(&send.prepared).iter();
+                let parts = messages.map(|message| buffer.properties(message).len() + OVERHEAD_MAX);
+                body_of(send.frame).len() + parts.sum::<usize>()
+            };
+            let len: usize = sends.iter().map(len_max).sum();
+            if space.update(appender.has_room(len as u64), now) {
+                return Ok(());
+            }
+        }
         match appender.has_room(0) {
             Ok(()) => {}
             Err(busy @ AppendError::Busy { .. }) => return Err(ack::refuse(&busy)),
