@@ -304,9 +304,11 @@ impl Rewinds {
     /// Returns the offset up to which any connection may continue. The result of a pull is no progress,
     /// because a consumer discards it when it loses the queue.
     fn trusted_end(&self, topic: &str, consumer: &QueueKey, loss: u64) -> i64 {
-        let lowered = |entry: &Resumed| entry.is_lowered.then_some(entry.progress.end);
-        if let Some(end) =
-            self.read(consumer, loss, lowered).flatten().filter(|_| self.log.is_some())
+        let lowered =
+            self.read(consumer, loss, |entry| entry.is_lowered.then_some(entry.progress.end));
+        // The state has the lower end once it has the first commit.
+        if let Some(end) = lowered.flatten()
+            && self.replica.state().offsets.committed.get_in(consumer).is_none()
         {
             return end;
         }
