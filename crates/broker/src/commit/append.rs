@@ -18,8 +18,9 @@ use crate::commit::receipt::Written;
 use crate::commit::writer::Writer;
 
 /// Maximum time that a send waits for the next segment to be allocated. By default producers time
-/// out and resend after 3 s, so a later append would store the message twice.
-const SEGMENT_WAIT_MAX: Duration = Duration::from_secs(2);
+/// out and resend after 3 s, so a later append would store the message twice. The connection
+/// may already have held the send for 1 s.
+const SEGMENT_WAIT_MAX: Duration = Duration::from_millis(1_500);
 
 /// The maximum size of a record without its body, topic and properties: 91 bytes, plus 12 for each
 /// IPv6 host, 1 for a long topic, and the record checksum.

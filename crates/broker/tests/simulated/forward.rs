@@ -134,7 +134,7 @@ fn sends_that_wait_for_the_next_segment_keep_their_order() {
         run(seed, async |group| {
             let leader = group.await_leader().await;
             // This delays the creation of the third segment. The second is already prepared.
-            let delay = Duration::from_millis(250);
+            let delay = Duration::from_millis(100);
             let third = format!("commitlog/{:020}", 128 << 10);
             slow_disk::files(&group.control, &group.nodes[leader], &third, delay);
             let index = (leader + distance) % HOSTS.len();

@@ -436,17 +436,15 @@ impl FastSendPath {
             let messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
             deduplicator.prefetch(messages.filter_map(|message| message.fingerprint));
         }
+        let mut len_max = 0;
+        for send in &*sends {
+            let messages = buffer.messages(&send.prepared).iter();
+            let parts = messages.map(|message| buffer.properties(message).len() + OVERHEAD_MAX);
+            len_max += (body_of(send.frame).len() + parts.sum::<usize>()) as u64;
+        }
         let mut appender = service.writer.lock_log()?;
-        if let Some(space) = &mut self.space {
-            let len_max = |send: &FastSend| {
-                let messages = buffer.messages(&send.prepared).iter();
-                let parts = messages.map(|message| buffer.properties(message).len() + OVERHEAD_MAX);
-                body_of(send.frame).len() + parts.sum::<usize>()
-            };
-            let len: usize = sends.iter().map(len_max).sum();
-            if space.update(appender.has_room(len as u64), now) {
-                return Ok(());
-            }
+        if self.space.as_mut().is_some_and(|space| space.update(&appender, len_max, now)) {
+            return Ok(());
         }
         match appender.has_room(0) {
             Ok(()) => {}

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use runtime::Monotonic;
-use store::AppendError;
+use store::{AppendError, Appender};
 
 /// The maximum time for which a connection holds sends and stops reading.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(1);
@@ -19,10 +19,16 @@ pub(super) struct SpaceWait {
 }
 
 impl SpaceWait {
-    /// Records whether the log has `room` for the sends of a read. Returns true if they must wait.
-    pub(super) fn update(&mut self, room: Result<(), AppendError>, now: Monotonic) -> bool {
+    /// Records whether the log has room for the `len` bytes of a read. Returns true if its sends must wait.
+    pub(super) fn update(&mut self, log: &Appender<'_>, len: u64, now: Monotonic) -> bool {
+        let room = match log.has_room(len) {
+            Err(AppendError::TooLarge { max, .. }) => log.has_room(max),
+            room => room,
+        };
         let lacks_space = matches!(room, Err(AppendError::SegmentNotReady));
-        self.deadline = lacks_space.then(|| self.deadline.unwrap_or(now + HOLD_MAX));
+        // An old deadline belongs to an earlier allocation.
+        let current = self.deadline.filter(|deadline| now < *deadline + HOLD_MAX);
+        self.deadline = lacks_space.then(|| current.unwrap_or(now + HOLD_MAX));
         self.is_waiting = self.deadline.is_some_and(|deadline| now < deadline);
         self.is_waiting
     }
