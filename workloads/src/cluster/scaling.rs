@@ -196,6 +196,7 @@ impl Operator {
         if let Some(ScalingError::SoleTopics(topics)) =
             result.as_ref().err().and_then(|error| error.downcast_ref())
             && topics.iter().any(|topic| topic == IDLE_TOPIC)
+            && self.plan.topics.iter().all(|topic| topics.contains(topic))
         {
             // The new broker has lost its store since it joined.
             join(client.clone(), &self.plan.brokers[0]).await?;

@@ -1,6 +1,7 @@
 //! Watches the replica groups: finds their defects, or restarts a stopped group.
 
 use invariants::disk::LogScan;
+use invariants::ledger::Fault;
 use invariants::promise::Replication;
 use sim::Node;
 
@@ -72,9 +73,10 @@ impl Director {
     /// Stops the slaves of a decommissioned pair that have not replicated since they lost their disk.
     /// Such a slave cannot find its unregistered master, so it stays listed until an operator stops it.
     fn stop_empty_retired_slaves(&mut self) {
-        let history = self.observer.watch().history();
+        let (history, ledger) = (self.observer.watch().history(), self.observer.watch().ledger());
         let is_stranded = |node: &Node| {
             self.has_static_role(node)
+                && ledger.of(node.name()).any(|entry| entry.fault == Fault::DiskLost)
                 && self.broker_of(node).is_some_and(|(name, _)| history.is_decommissioned(&name))
                 && LogScan::of(&self.control.disk_image(node).cache).records.is_empty()
         };
