@@ -11,7 +11,7 @@ use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
 use crate::ledger::{Adoption, Detachment, Fault, Ledger, Release};
-use crate::model::{LogTree, Losses, Model};
+use crate::model::{self, LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::site_events::Sites;
 use crate::violation::Violation;
@@ -308,6 +308,12 @@ impl Watch {
                 && it.copy_on(replica).is_some_and(|copy| copy.written_ms <= period.1)
         });
         last.map(|it| it.record.span().end)
+    }
+
+    /// Returns a log offset that a whole replica of the broker `name` has reached, because of the
+    /// messages that the broker had acknowledged as replicated before `at_ms`.
+    pub fn acknowledged_end(&self, name: &str, at_ms: u64) -> u64 {
+        model::replicated_end(self.world(), name, &self.trees[name], at_ms)
     }
 
     /// Returns true if any replica of the broker `name` has written a record of `topic`.

@@ -52,14 +52,6 @@ impl World<'_> {
         self.cluster.values().find(has_one).map_or(&[], |broker| &broker.copies)
     }
 
-    /// Returns the nodes that were detached from their replicas at some time in `period`.
-    pub fn detached_during(&self, period: (u64, u64)) -> impl Iterator<Item = &str> {
-        let overlaps = move |own: (u64, u64)| own.0 <= period.1 && period.0 <= own.1;
-        let detachments = self.ledger.detachments.iter();
-        let overlapping = detachments.filter(move |detachment| overlaps(detachment.period));
-        overlapping.map(|detachment| detachment.node.as_str())
-    }
-
     /// Returns the faults that can have affected what the broker of `node` wrote to its log: those of
     /// each replica that was the master or leader at the time of the fault or later.
     pub(crate) fn faults_of_writers(&self, node: &str) -> impl Iterator<Item = &Entry> {

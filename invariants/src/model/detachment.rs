@@ -6,8 +6,11 @@
 
 use super::tree::{LogTree, StoredCopy, Written};
 use super::truncation::{Cause, Level, Truncated};
+use crate::history::Sent;
 use crate::ledger::{Deletion, Detachment, Fault, Ledger};
+use crate::outcome::Class;
 use crate::promise::{Broker, Flush};
+use crate::world::World;
 
 /// Returns the detachments of `broker`, each with the index of its replica.
 fn all<'a>(
@@ -30,6 +33,22 @@ pub(super) fn was_served_alone(
     all(broker, ledger).any(|(replica, Detachment { period, .. })| {
         replica == copy.replica && copy.written_ms <= period.1 && period.0 <= at_ms
     })
+}
+
+/// Returns a log offset that the replicas of a broker must reach, because they had acknowledged a
+/// message below it as replicated before `at_ms`.
+pub(crate) fn replicated_end(world: World<'_>, name: &str, tree: &LogTree, at_ms: u64) -> u64 {
+    let broker = &world.cluster[name];
+    let end_of = |sent: &Sent| {
+        let ended = sent.ended.as_ref().filter(|ended| ended.at_ms < at_ms)?;
+        let address = sent.placed().filter(|placed| placed.queue.broker_name == name)?.address()?.0;
+        let is_local = tree.at(address).any(|written| {
+            written.record.id == Some(sent.id)
+                && was_served_alone(&written.copies[0], broker, world.ledger, ended.at_ms)
+        });
+        (sent.waits && sent.class() == Class::Ok && !is_local).then_some(address + 1)
+    };
+    world.history.all_sent().filter_map(end_of).max().unwrap_or(0)
 }
 
 /// Returns the truncation of a record that only a detached replica has guaranteed.

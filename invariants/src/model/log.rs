@@ -49,7 +49,7 @@ pub(crate) struct Log<'a> {
     /// The true time and the new first offset of each `expire` record that took effect.
     expiries: BTreeMap<QueueKey, Vec<(u64, u64)>>,
     by_id: BTreeMap<Identity, Vec<&'a Written>>,
-    ledger: &'a Ledger,
+    pub(super) ledger: &'a Ledger,
 }
 
 impl<'a> Log<'a> {

@@ -7,10 +7,12 @@
 mod backlog;
 mod detachment;
 mod log;
+mod pending;
 mod reference;
 mod tree;
 mod truncation;
 
+pub(crate) use detachment::replicated_end;
 pub(crate) use log::Log;
 pub use reference::{Losses, Model};
 pub(crate) use tree::{LogTree, Written};

@@ -143,8 +143,12 @@ impl LogTree {
 
     /// Returns the records with the log offset and the bytes of `record`. Two leaders can each write one.
     pub(super) fn equal_to<'a>(&'a self, record: &Record) -> impl Iterator<Item = &'a Written> {
-        let indexes = self.by_address.get(&record.address).into_iter().flatten();
-        indexes.map(|it| &self.records[*it]).filter(|it| it.record.bytes == record.bytes)
+        self.at(record.address).filter(|it| it.record.bytes == record.bytes)
+    }
+
+    /// Returns the records that any replica has written at the log offset `address`.
+    pub(super) fn at(&self, address: u64) -> impl Iterator<Item = &Written> {
+        self.by_address.get(&address).into_iter().flatten().map(|index| &self.records[*index])
     }
 
     /// Returns the log's end before `written`. It precedes the record if the record began a new segment.

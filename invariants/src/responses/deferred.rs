@@ -1,11 +1,10 @@
 //! Delayed and transactional messages reach their topics, even if retention runs meanwhile.
 
-use crate::disk::{Delayed, HALF, Halves, LogScan, Record};
+use crate::disk::{Delayed, HALF};
 use crate::fault_free::Faults;
 use crate::history::What;
 use crate::invariant::{Claim, Found, Rule};
-use crate::ledger::Fault;
-use crate::model::{Log, Model};
+use crate::model::Model;
 use crate::world::SETTLE_MS;
 
 pub(super) const RULES: &[Rule] = &[
@@ -21,17 +20,15 @@ const PENDING: Claim = Claim {
     id: "Y7",
     sentence: "Retention deletes no pending delayed message and no pending half message.",
     source: "messages can be delayed for years, but the log is retained for 72 h",
-    limits: "Checked on every running replica at the end of the run. A pair can lose the record that \
-             resolved a message after it has released that message.",
+    limits: "Checked on every running replica at the end of the run.",
 };
 
 fn pending_survives_retention(model: &Model<'_>, found: &mut Found) {
     for log in &model.logs {
         let start = log.disks.iter().map(|disk| disk.log.start).max().unwrap_or(0);
-        for record in pending_in(&log.complete.log) {
+        for record in log.pending() {
             let Some(sent) = record.id.and_then(|id| model.history.sent(id)) else { continue };
-            let is_legal = record.address >= start || was_resolved_at_release(model, log, record);
-            found.check(is_legal, sent.indices(), || {
+            found.check(record.address >= start, sent.indices(), || {
                 format!(
                     "{} was pending in {} at {}, but the log starts at {start}",
                     sent.id, record.topic, record.address
@@ -39,42 +36,6 @@ fn pending_survives_retention(model: &Model<'_>, found: &mut Found) {
             });
         }
     }
-}
-
-fn pending_in(log: &LogScan) -> Vec<&Record> {
-    let (delayed, halves) = (Delayed::of(log), Halves::of(log));
-    delayed.undelivered().map(|waiting| waiting.record).chain(halves.undecided()).collect()
-}
-
-/// Returns true if `record` was no longer pending in a log whose release of it was legally truncated,
-/// and no successor has deleted it.
-fn was_resolved_at_release(model: &Model<'_>, log: &Log<'_>, record: &Record) -> bool {
-    let mut releases = log.releases.iter().filter(|release| release.to > record.address);
-    releases.any(|release| {
-        let path = log.tree.path_to(Some(release.index));
-        let mut earlier = log.complete.log.clone();
-        earlier.records = path.iter().map(|written| written.record.clone()).collect();
-        let is_same = |other: &Record| other.bytes == record.bytes;
-        let written = &log.tree.records[release.index];
-        let mut others = log.broker.copies.iter().enumerate();
-        let has_successor_deleted = others.any(|(index, replica)| {
-            let entries = model.ledger.of(&replica.node);
-            let mut as_leader = entries.skip_while(|entry| {
-                entry.at_ms < release.at_ms || !matches!(entry.fault, Fault::Leads { .. })
-            });
-            written.copy_on(index).is_none()
-                && as_leader.any(|entry| match &entry.fault {
-                    Fault::Deleted(segment) => {
-                        (segment.base..segment.end).contains(&record.address)
-                    }
-                    _ => false,
-                })
-        });
-        log.truncation_of(written).is_some()
-            && !has_successor_deleted
-            && earlier.records.iter().any(is_same)
-            && !pending_in(&earlier).into_iter().any(is_same)
-    })
 }
 
 const TIMELY: Claim = Claim {

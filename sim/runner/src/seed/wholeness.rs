@@ -6,12 +6,8 @@ use std::sync::Arc;
 
 use invariants::Watch;
 use invariants::disk::{DiskImage, LogScan};
-use invariants::history::Sent;
 use invariants::ledger::Fault;
-use invariants::outcome::Class;
-use message::message_id;
 use runtime::sync::Mutex;
-use sim::Control;
 
 use super::divergence;
 use crate::outcome::BrokenInvariant;
@@ -37,7 +33,7 @@ impl Wholeness {
     /// Checks a member's report against the release records and the acknowledged messages.
     pub(crate) fn report(
         &mut self,
-        (watch, control): (&Watch, &Control),
+        watch: &Watch,
         (broker, node): (&str, &str),
         readiness: Readiness,
     ) {
@@ -52,16 +48,7 @@ impl Wholeness {
             .of(node)
             .rfind(|it| it.fault == Fault::DiskLost)
             .map_or(0, |it| it.at_ms);
-        let acknowledged = watch.history().all_sent().filter(|sent| {
-            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms)
-                && sent.waits
-                && sent.class() == Class::Ok
-                && !is_from_detached_replica(watch, control, sent)
-        });
-        let placed = acknowledged
-            .filter_map(|sent| sent.placed())
-            .filter(|it| it.queue.broker_name == broker);
-        let end = placed.filter_map(|it| Some(it.address()?.0 + 1)).max().unwrap_or(0);
+        let end = watch.acknowledged_end(broker, lost_ms);
         let start = watch.world().released_to(node, u64::MAX);
         self.checks += 1;
         if log.start > start || log.end < end {
@@ -102,13 +89,4 @@ impl Wholeness {
             events: Vec::new(),
         })
     }
-}
-
-/// Returns true if a detached replica has acknowledged `sent`. D1 and ST2 check such messages.
-fn is_from_detached_replica(watch: &Watch, control: &Control, sent: &Sent) -> bool {
-    let (Some(ended), Some(placed)) = (&sent.ended, sent.placed()) else { return false };
-    let Ok((host, _)) = message_id::decode(&placed.offset_message_id) else { return false };
-    let world = watch.world();
-    let mut detached = world.detached_during((sent.started_ms, ended.at_ms));
-    detached.any(|node| control.node(node).ip() == host.ip())
 }

@@ -94,8 +94,8 @@ impl Director {
             for readiness in reports {
                 self.observer.catch_up();
                 if let Some((broker, _)) = self.broker_of(node) {
-                    let run = (self.observer.watch(), &self.control);
-                    self.wholeness.report(run, (&broker, node.name()), readiness);
+                    let watch = self.observer.watch();
+                    self.wholeness.report(watch, (&broker, node.name()), readiness);
                 }
             }
         }
