@@ -234,6 +234,39 @@ fn decommission_waits_for_the_slowest_broadcast_consumer() {
 }
 
 #[test]
+fn decommission_waits_for_a_group_without_offsets_to_reconnect() {
+    for (timeout_s, expected) in [(40, (Closed, 1)), (90, (Done, 0))] {
+        run(5, config(FlushMode::Sync), async move |scene| {
+            with_second_broker(&scene, async move |scene, client| {
+                create(&client, A, TOPIC, "NORMAL", 1).await;
+                create(&client, B, TOPIC, "NORMAL", 1).await;
+                let admin = client.admin();
+                admin.change_group_at(A, "CG", &GroupChange::default()).await.unwrap();
+                let group = json!({
+                    "groupName": "CG", "messageModel": "CLUSTERING",
+                    "subscriptionDataSet": [{ "topic": TOPIC, "subString": "*" }],
+                });
+                let body = json!({ "clientID": "new", "consumerDataSet": [group] }).to_string();
+                let heartbeat = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
+                let consumer = scene.another_client();
+                consumer.ask(heartbeat.with_body(body)).await;
+                scene.send("unread").await;
+                let restart = async {
+                    scene.control.sleep(5 * SECOND).await;
+                    scene.power_cycle().await
+                };
+                let options = options(timeout_s);
+                let command = admin.decommission("broker-a", &options, |_| ());
+                let (status, _restarted) = tokio::join!(command, restart);
+                let status = status.unwrap();
+                assert_eq!((status.state, status.lag), expected);
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
 fn decommission_copies_nothing_while_a_destination_lacks_its_slave() {
     crate::deployment::run(6, async |on| {
         on.start_namesrv("namesrv", namesrv::NamesrvConfig::default()).await;

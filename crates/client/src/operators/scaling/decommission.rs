@@ -11,6 +11,7 @@ use runtime::Monotonic;
 use super::added_queues::Preparation;
 use super::error::ScalingError;
 use super::inventory::{Cluster, Inventory, is_writable};
+use super::recent_groups::RecentGroups;
 use super::rocketmq::{self, Backlog, Drain};
 use super::supported;
 use super::transfer::{Transfer, check_destination};
@@ -128,6 +129,7 @@ impl Admin {
             status: DecommissionStatus::default(),
             has_waited_for_routes: false,
             is_permitted: false,
+            recent_groups: RecentGroups::default(),
             transfer: Transfer::default(),
             finishing_replicas: Vec::new(),
             drain: Drain::default(),
@@ -279,6 +281,7 @@ struct Run<'a> {
     has_waited_for_routes: bool,
     /// Whether the brokers have confirmed the permissions for all steps.
     is_permitted: bool,
+    recent_groups: RecentGroups,
     transfer: Transfer,
     /// The broker's addresses once `done` has been requested, which removes them from the routes.
     finishing_replicas: Vec<String>,
@@ -367,9 +370,10 @@ impl Run<'_> {
             }
         };
         if !is_rocketmq {
-            let (address, body) =
-                (&cluster.subject.master.address, request_in(&cluster, next).encode());
-            self.admin.post(address, RequestCode::SET_DECOMMISSION_STATE, body).await?;
+            let address = &cluster.subject.master.address;
+            let mut change = request_in(&cluster, next);
+            self.recent_groups.add_to(&mut change);
+            self.admin.post(address, RequestCode::SET_DECOMMISSION_STATE, change.encode()).await?;
         }
         self.status.state = next;
         Ok(Progress::NextState)
@@ -382,6 +386,10 @@ impl Run<'_> {
         query.run = Some(self.id);
         let status = self.admin.backlog_at(address, &query).await?;
         self.leader = Some(address.clone());
+        self.recent_groups.record(&cluster.subject, &status, self.admin.0.0.clock.monotonic());
+        if status.is_drained() && self.recent_groups.add_to(&mut query) {
+            return self.admin.backlog_at(address, &query).await;
+        }
         Ok(status)
     }
 

@@ -6,6 +6,7 @@ mod decommission;
 mod error;
 mod inventory;
 mod join;
+mod recent_groups;
 mod rocketmq;
 mod steps;
 mod supported;
