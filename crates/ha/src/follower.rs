@@ -97,8 +97,7 @@ impl Ha {
                 frame::write(&mut stream, &Frame::Expired(own)).await?;
             }
         }
-        if let Some(start) = welcome.log_start.filter(|_| self.detached_at().is_some()) {
-            // The retention of a detached replica has released nothing for the other replicas.
+        if let Some(start) = welcome.log_start.filter(|_| self.may_have_own_releases(&welcome)) {
             shared.store.revoke_releases(start).await.map_err(ReplicateError::Disk)?;
         }
         let saved = self.update_state(|state| {
@@ -322,6 +321,13 @@ impl Ha {
     fn may_have_only_current_log(&self, master: &Epochs) -> bool {
         let promotions = master.last().map_or(0, |epoch| epoch.number / PROMOTION);
         self.was_slave() && self.detached_at().is_none() && promotions <= self.promotions()
+    }
+
+    /// Returns true if this replica may have applied releases that do not bind its leader, because the
+    /// replica ran alone, or because its group has lost committed records.
+    fn may_have_own_releases(&self, welcome: &Welcome) -> bool {
+        self.detached_at().is_some()
+            || self.election().is_some() && self.may_have_committed_tail(&welcome.epochs)
     }
 
     /// Returns true if `leader` may lack acknowledged records that this replica does not know to be

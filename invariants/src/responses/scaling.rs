@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::consumption::Groups;
-use crate::disk::{Delayed, HALF, Record};
+use crate::disk::{Delayed, Halves, Record};
 use crate::history::{ClusterOp, What};
 use crate::invariant::{Claim, Found, Rule};
 use crate::model::{Log, Model};
@@ -27,8 +27,7 @@ fn decommission_loses_nothing(model: &Model<'_>, found: &mut Found) {
         for written in log.queues.values().flatten() {
             groups.check_finished((model, log), written, event.at_ms, found);
         }
-        let halves = log.pending().into_iter().filter(|record| record.topic == HALF);
-        let pending = Vec::from_iter(halves.map(|half| half.id));
+        let pending = Vec::from_iter(Halves::of(&log.complete.log).undecided().map(|it| it.id));
         found.check(pending.is_empty(), [event.index], || {
             format!("{name} has the pending transactions {pending:?}")
         });

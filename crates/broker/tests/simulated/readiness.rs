@@ -2,9 +2,12 @@
 
 use broker::BrokerConfig;
 use namesrv::NamesrvConfig;
-use protocol::ResponseCode;
+use protocol::header::ChangeMembersRequestHeader;
+use protocol::replication::SITE_MEMBERS_FIELD;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{full_disk, lost_files, partition, wiped_disk};
 
+use crate::aged::short_lived;
 use crate::deployment::run;
 use crate::log_start::FIRST_SEGMENT;
 use crate::scene::{SECOND, send_header, send_request};
@@ -143,5 +146,39 @@ fn a_leader_that_lacks_an_unreleased_segment_is_not_ready() {
             cluster.assert_not_ready(at, "lacks the log from offset 0").await;
         }
         assert_eq!(leaders, 1);
+    });
+}
+
+#[test]
+fn a_member_is_not_ready_after_a_takeover_has_lost_its_release() {
+    run(7, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        let start = |at| cluster.start(at, short_lived(cluster.member(at, 3)));
+        (0..3).for_each(start);
+        cluster.sleep(20).await;
+        let leader = cluster.address(0, 10911);
+        for _ in 0..8 {
+            cluster.request(&leader, send_request(&send_header(""), &"x".repeat(20_000))).await;
+        }
+        cluster.sleep(15).await;
+        cluster.control.kill(&cluster.node(2));
+        let delete = RemotingCommand::request_without_header(RequestCode::DELETE_EXPIRED_COMMITLOG);
+        cluster.request(&leader, delete).await;
+        cluster.sleep(100).await;
+        assert!(!cluster.control.disk_image(&cluster.node(0)).cache.contains_key(FIRST_SEGMENT));
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+
+        start(2);
+        cluster.sleep(20).await;
+        let header =
+            ChangeMembersRequestHeader { change: "takeOver".into(), member: 3, address: None };
+        let mut take_over = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
+        take_over.ext_fields.insert(SITE_MEMBERS_FIELD, "3");
+        let response = cluster.request(&cluster.address(2, 10911), take_over).await;
+        assert_eq!(response.response_code(), ResponseCode::SUCCESS, "{response:?}");
+        cluster.sleep(5).await;
+        start(0);
+        cluster.sleep(60).await;
+        cluster.assert_not_ready(0, "lacks the log from offset 0").await;
     });
 }
