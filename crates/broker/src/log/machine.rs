@@ -81,6 +81,8 @@ pub(crate) struct Machine {
     pub(crate) compat_files: CompatFiles,
     /// The system topics of this broker's former names.
     pub(crate) retired_topics: Vec<TopicConfig>,
+    /// True if the snapshot that was loaded at startup preceded the first segment.
+    pub(crate) has_skipped_segments: bool,
     lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
     pub(crate) appended_changes: Mutex<AppendedChanges>,

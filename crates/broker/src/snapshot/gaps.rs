@@ -32,7 +32,7 @@ const FETCHED_AFTER: u32 = 2 * DISMISSED_AFTER;
 /// operator has promoted this replica despite its gap.
 ///
 /// # Errors
-/// Returns an error if a master has lost files, and would overwrite the state of a slave.
+/// Returns an error if a master has lost files or segments, and would overwrite the state of a slave.
 pub(crate) async fn resolve_at_start(
     snapshots: &Snapshots,
     accepts_loss: bool,
@@ -48,22 +48,33 @@ pub(crate) async fn resolve_at_start(
             if let Err(cause) = recover_from_peers(snapshots, ha, gap).await {
                 tracing::warn!(cause, "failed to recover the metadata from another member");
             }
-        } else if let Err(cause) = recover_from_slaves(snapshots, ha, gap).await
-            && !accepts_loss
-        {
-            if gap != Gap::LostFiles {
-                // The base is unchanged, so the slaves keep their state for `watch_slaves`.
-                tracing::error!(cause, "failed to recover the missing metadata changes; retrying");
-                return Ok(());
+        } else {
+            let recovered = recover_from_slaves(snapshots, ha, gap).await;
+            if !accepts_loss && needs_missing_segments(snapshots, ha) {
+                let cause = recovered.err();
+                let cause = cause.as_deref().unwrap_or("this log continues no slave's metadata");
+                let problem = format!(
+                    "failed to recover the metadata changes of the missing oldest segments: {cause}; \
+                     return the segments to commitlog/, or start the slave"
+                );
+                return Err(refuse_start(snapshots, &problem));
             }
-            let cause = format!(
-                "failed to recover the lost metadata files from a slave: {cause}; start the slave \
-                 and then this broker, or run `hotfire replica promote {}`. If no slave has survived, \
-                 delete replication.json to continue with the metadata in the log",
-                snapshots.name
-            );
-            let path = snapshots.config().root_path(store::state_files::DIRECTORY);
-            return Err(StartError::Disk { path, source: std::io::Error::other(cause) });
+            if let Err(cause) = recovered
+                && !accepts_loss
+            {
+                if gap != Gap::LostFiles {
+                    // The base is unchanged, so the slaves keep their state for `watch_slaves`.
+                    tracing::error!(
+                        cause,
+                        "failed to recover the missing metadata changes; retrying"
+                    );
+                    return Ok(());
+                }
+                let problem = format!(
+                    "failed to recover the lost metadata files from a slave: {cause}; start the slave"
+                );
+                return Err(refuse_start(snapshots, &problem));
+            }
         }
     }
     snapshots.accept_gap();
@@ -73,12 +84,35 @@ pub(crate) async fn resolve_at_start(
     Ok(())
 }
 
-/// Like [`recover_from_peers`], but waits for the slaves after a loss of files.
+/// Returns true if the state of a master with slaves lacks the changes in segments that can still
+/// return. The next snapshot would make that gap permanent, and would replace the slaves' state.
+fn needs_missing_segments(snapshots: &Snapshots, ha: &Ha) -> bool {
+    let store = &snapshots.store;
+    let given_up = store.log_start().unwrap_or(0).max(store.accepted_loss());
+    snapshots.machine.lineage().gap == Some(Gap::MissingRecords)
+        && snapshots.machine.has_skipped_segments
+        && given_up < store.min_offset().0
+        && ha.has_had_slaves()
+}
+
+/// Returns the error of a master that must not continue with its state. `problem` ends with a remedy.
+fn refuse_start(snapshots: &Snapshots, problem: &str) -> StartError {
+    let cause = format!(
+        "{problem} and then this broker, or run `hotfire replica promote {}`. If no slave has \
+         survived, delete replication.json to continue with the metadata in the log",
+        snapshots.name
+    );
+    let path = snapshots.config().root_path(store::state_files::DIRECTORY);
+    StartError::Disk { path, source: std::io::Error::other(cause) }
+}
+
+/// Like [`recover_from_peers`], but waits for the slaves after a loss of files or segments.
 async fn recover_from_slaves(snapshots: &Snapshots, ha: &Ha, gap: Gap) -> Result<(), String> {
     let deadline = snapshots.clock.monotonic() + SLAVE_WAIT_MAX;
     loop {
         let result = recover_from_peers(snapshots, ha, gap).await;
-        if result.is_ok() || gap != Gap::LostFiles || snapshots.clock.monotonic() >= deadline {
+        let waits = gap == Gap::LostFiles || needs_missing_segments(snapshots, ha);
+        if result.is_ok() || !waits || snapshots.clock.monotonic() >= deadline {
             return result;
         }
         snapshots.clock.sleep(INTERVAL).await;

@@ -78,6 +78,7 @@ pub(crate) async fn load(
     if snapshot.lineage.position < first {
         let position = std::mem::replace(&mut snapshot.lineage.position, first);
         snapshot.lineage.add_gap(Gap::MissingRecords);
+        machine.has_skipped_segments = true;
         if membership.is_leader {
             tracing::error!(position, first, "metadata changes before the log's start are lost");
         }

@@ -207,6 +207,31 @@ fn master_reports_missing_segments_and_serves_them_when_they_return() {
 }
 
 #[test]
+fn master_waits_for_a_missing_segment_with_metadata_changes() {
+    run(6, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        // The first send creates the topic, and no snapshot follows it.
+        send_backlog(&cluster).await;
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        let (node, segment) = (cluster.node(0), cluster.files(0)[FIRST_SEGMENT].clone());
+        lost_files::remove(&cluster.control, &node, |path| path == FIRST_SEGMENT);
+        for _ in 0..2 {
+            cluster.control.restart(&node);
+            let (runtime, config) = (cluster.control.runtime(&node), cluster.replica(0));
+            let start = async move { broker::Broker::start(&runtime, config).await.err() };
+            let error =
+                cluster.control.on(&node, start).await.flatten().expect("the startup fails");
+            assert!(error.to_string().contains("return the segments"), "{error}");
+            cluster.control.kill(&node);
+        }
+        cluster.control.lay_file(&node, FIRST_SEGMENT, &segment).expect("a path");
+        cluster.restart(0);
+        cluster.control.sleep(30 * SECOND).await;
+        assert_eq!(cluster.read(0, 0).await, ["oldest"]);
+    });
+}
+
+#[test]
 fn reset_by_time_does_not_pass_a_missing_segment() {
     run(6, async |cluster| {
         start_incomplete_master(&cluster).await;
