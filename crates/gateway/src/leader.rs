@@ -110,7 +110,8 @@ impl Selector<'_> {
         runtime::sometimes!("gateway: a follower replaced an unreachable leader", is_fallback);
         *self.port.target.lock() = Some(address.to_owned());
         *self.port.health.lock() = None;
-        self.port.changes.raise_to(self.port.changes.reached() + 1);
+        self.port.selections.fetch_add(1, Relaxed);
+        self.port.notify_connections();
     }
 
     /// Returns the leader, or `None` if the current target should stay selected.
@@ -168,6 +169,10 @@ impl Selector<'_> {
         let previous = self.health.replace(health);
         self.probed_failures = failures;
         self.probed_at = now;
+        if previous == Some(Health::Unreachable) && health == Health::Reachable {
+            // An attempt that began while the machine was off would wait for its whole timeout.
+            self.port.notify_connections();
+        }
         let keeps_failing =
             health != Health::Reachable && previous.is_some_and(|last| last != Health::Reachable);
         match health {

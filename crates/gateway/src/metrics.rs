@@ -65,7 +65,7 @@ pub const METRICS: &[Metric] = &[
     Metric {
         name: "hotfire_gateway_leader_changes_total",
         help: "Changes of the selected replica.",
-        source: Source::Port(|port| port.changes.reached().checked_sub(1)),
+        source: Source::Port(|port| port.selections.load(Relaxed).checked_sub(1)),
     },
     Metric {
         name: "hotfire_gateway_reachable_name_servers",
