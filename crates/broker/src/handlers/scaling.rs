@@ -52,7 +52,7 @@ pub(crate) async fn set_state(
     request: &RemotingCommand,
 ) -> HandlerResult {
     let body = decode(leader, request)?;
-    leader.decommission.set_state(body.state, &body.consumers).await?;
+    leader.decommission.set_state(&body).await?;
     wait_until_registered(&cx.registrar).await;
     Ok(success(request).into())
 }

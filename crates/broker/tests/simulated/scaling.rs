@@ -234,6 +234,26 @@ fn decommission_waits_for_the_slowest_broadcast_consumer() {
 }
 
 #[test]
+fn decommission_waits_for_the_consumers_of_a_restarted_broker() {
+    run(5, config(FlushMode::Sync), async |scene| {
+        with_second_broker(&scene, async |scene, client| {
+            create(&client, A, TOPIC, "NORMAL", 1).await;
+            create(&client, B, TOPIC, "NORMAL", 1).await;
+            for state in [DecommissionState::Draining, Closed] {
+                assert_eq!(set_state(&scene, state).await, ResponseCode::SUCCESS);
+            }
+            let _restarted = scene.restart().await;
+            let (admin, mut options) = (client.admin(), DecommissionOptions::default());
+            options.timeout = 50 * SECOND;
+            let error = admin.decommission("broker-a", &options, |_| ()).await.unwrap_err();
+            assert!(error.to_string().contains("waits for the consumers"), "{error}");
+            assert_eq!(admin.decommission("broker-a", &options, |_| ()).await.unwrap().state, Done);
+        })
+        .await;
+    });
+}
+
+#[test]
 fn decommission_waits_for_a_group_without_offsets_to_reconnect() {
     for (timeout_s, expected) in [(40, (Closed, 1)), (90, (Done, 0))] {
         run(5, config(FlushMode::Sync), async move |scene| {

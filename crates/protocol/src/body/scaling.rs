@@ -75,6 +75,9 @@ pub struct DecommissionRequestBody {
     pub run: Option<u64>,
     /// Whether this query ends `run`.
     pub ends_run: bool,
+    /// The time in ms that consumers need to reach a new leader. A leader that has taken over during
+    /// the decommission refuses the state `done` for this long.
+    pub reconnect_ms: u64,
 }
 
 /// The messages that keep a broker from being retired.

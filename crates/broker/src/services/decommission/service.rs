@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use message::topic;
 use protocol::ResponseCode;
+use runtime::Monotonic;
 use runtime::sync::Mutex;
 use state::QueueKey;
 use store::QueueHandle;
@@ -37,6 +39,9 @@ pub(crate) struct Decommission {
     pub(super) clients: Arc<ClientRegistry>,
     pub(super) pull_offsets: Mutex<PullOffsets>,
     pub(crate) owner: Owner,
+    pub(super) leads_since: Monotonic,
+    /// Whether this leader has begun the decommission, so that the route wait has followed its start.
+    pub(super) has_begun_here: AtomicBool,
     /// Serializes the changes of the state.
     pub(super) changing: tokio::sync::Mutex<()>,
 }
@@ -48,6 +53,8 @@ impl Decommission {
         let (tables, writer) = (sends.tables.clone(), sends.writer.clone());
         let (transactions, changing) = (sends.transactions.clone(), Default::default());
         Self {
+            leads_since: log.clock.monotonic(),
+            has_begun_here: AtomicBool::new(false),
             log,
             tables,
             writer,

@@ -1,8 +1,10 @@
 //! Changes the replicated setting `decommissionState`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use protocol::ResponseCode;
+use protocol::body::DecommissionRequestBody;
 use protocol::body::DecommissionState::{self, Closed, Done, Draining, Off};
 use state::{Change, Override};
 
@@ -24,11 +26,8 @@ impl Drop for Seal<'_> {
 
 impl Decommission {
     /// Enters the next state, repeats the current state, or cancels the decommission.
-    pub(crate) async fn set_state(
-        &self,
-        next: DecommissionState,
-        consumers: &Consumers,
-    ) -> Result<(), Refusal> {
+    pub(crate) async fn set_state(&self, request: &DecommissionRequestBody) -> Result<(), Refusal> {
+        let (next, consumers) = (request.state, &request.consumers);
         let _changing = self.changing.lock().await;
         // This resolves an earlier change whose outcome was unknown.
         self.log.catch_up().await?;
@@ -43,6 +42,11 @@ impl Decommission {
             );
         }
         match (current, next) {
+            (Closed, Done)
+                if self.awaits_consumers(Duration::from_millis(request.reconnect_ms)) =>
+            {
+                return Err(busy("the leader is new, and waits for the consumers to reconnect"));
+            }
             // The seal remains even if the outcome of the change is unknown.
             (Closed, Done) => std::mem::forget(self.seal_if_drained(consumers).await?),
             (Off, Draining) | (Draining, Closed) | (Draining | Closed, Off) => {}
@@ -56,11 +60,21 @@ impl Decommission {
             }
         }
         let committed = self.submit(next).await?;
+        if current == Off {
+            self.has_begun_here.store(true, Ordering::Relaxed);
+        }
         if next == Off {
             self.pull_offsets.lock().clear();
         }
         tracing::info!(state = next.name(), "changed the decommission state");
         committed.confirm(self)
+    }
+
+    /// Returns true if a consumer of the previous leader may not have reconnected. The backlog of a
+    /// broadcast consumer, or of a group without an offset, is unknown until then.
+    fn awaits_consumers(&self, reconnect_time: Duration) -> bool {
+        !self.has_begun_here.load(Ordering::Relaxed)
+            && self.clock.monotonic().since(self.leads_since) < reconnect_time
     }
 
     /// Stops all appends by clients, and verifies that no message is pending.

@@ -26,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MOVE_TIME: Duration = Duration::from_secs(5);
 /// The interval at which a waiting command renews its lease on the decommission.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which a Java consumer sends heartbeats to the brokers in its routes.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 /// The time that the replicas have to unregister.
 const UNREGISTER_TIME: Duration = Duration::from_secs(30);
 
@@ -134,9 +136,12 @@ impl Admin {
             finishing_replicas: Vec::new(),
             drain: Drain::default(),
         };
+        let mut last_error = None;
         while run.status.state != Done {
             let result = run.step(&mut report).await;
             let has_expired = clock.monotonic() >= run.deadline;
+            let previous_error =
+                std::mem::replace(&mut last_error, result.as_ref().err().map(ToString::to_string));
             match result {
                 Ok(Progress::NextState) => continue,
                 Ok(_) if has_expired => {
@@ -150,6 +155,7 @@ impl Admin {
                     run.release().await;
                     return Err(error);
                 }
+                Err(_) if last_error == previous_error => {}
                 Err(error) => {
                     tracing::warn!(%error, "failed to continue the decommission; retrying")
                 }
@@ -373,6 +379,9 @@ impl Run<'_> {
             let address = &cluster.subject.master.address;
             let mut change = request_in(&cluster, next);
             self.recent_groups.add_to(&mut change);
+            let route_wait = self.options.route_wait;
+            let reconnect_time = route_wait + route_wait.min(HEARTBEAT_INTERVAL);
+            change.reconnect_ms = reconnect_time.as_millis() as u64;
             self.admin.post(address, RequestCode::SET_DECOMMISSION_STATE, change.encode()).await?;
         }
         self.status.state = next;
