@@ -16,8 +16,10 @@ pub struct Stage {
     pub namesrv: Vec<String>,
     /// The client's credentials, for brokers that require authentication.
     pub credentials: Option<Credentials>,
-    /// Whether a short retention or a full disk can make a broker delete segments during the run.
+    /// Whether a short retention can make a broker delete segments during the run.
     pub has_retention: bool,
+    /// Whether any retention or a full disk can delete the first messages of a queue.
+    pub may_trim_queues: bool,
     /// The recorder for the client's events.
     pub recorder: Recorder,
     /// The number of times that this client has been restarted.

@@ -5,6 +5,7 @@
 
 use grpc::proto::{Method, QueryRouteRequest, QueryRouteResponse, Resource};
 use hotfire_client::GroupChange;
+use invariants::history::{Administered, What};
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use serde_json::json;
@@ -103,11 +104,12 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
     let (session, name) = (cx.session, &cx.session.name);
     let masters = cx.client.admin().masters().await?;
     let other = masters.iter().find(|master| master.name != session.broker_name);
+    let prepared_ms = cx.now_ms();
     let other = match other.filter(|_| cx.rng.chance(0.7)) {
         Some(master) => {
             let mut other = session.connect_to(&master.address).await?;
             master.name.clone_into(&mut other.broker_name);
-            prepare(cx, &other).await?;
+            attribute_to(&other, prepared_ms, prepare(cx, &other).await)?;
             Some(other)
         }
         None => None,
@@ -132,7 +134,11 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
     }
     session.sleep(MARGIN_MS).await;
     let late = other.as_ref().unwrap_or(session);
-    send(late, 2, &["new1", "new2"]).await?;
+    let sent = send(late, 2, &["new1", "new2"]).await;
+    match &other {
+        Some(other) => attribute_to(other, prepared_ms, sent)?,
+        None => sent?,
+    }
     let first = receive(late, 2).await?;
     if cx.now_ms() > started_ms + AGE_MS_MAX {
         return Err(Failure::Interrupted("the consumer was too slow".to_owned()));
@@ -140,6 +146,15 @@ async fn start_receiving(cx: &Context<'_>) -> Step {
     sometimes!("admin: a running gRPC group reached another broker late", other.is_some());
     let has_skipped = first.is_none_or(|body| body == "new2");
     cx.check("the omission of a message that is newer than the group", has_skipped, false)
+}
+
+/// Records a mismatch as the result of the broker of `other`, because its faults can explain it.
+fn attribute_to(other: &Session, started_ms: u64, result: Step) -> Step {
+    let Err(Failure::Mismatch(mismatch)) = result else { return result };
+    let (procedure, broker_name) = ("OldQueues".to_owned(), other.broker_name.clone());
+    let event = Administered { procedure, broker_name, started_ms, mismatch: Some(mismatch) };
+    other.stage.recorder.record(What::Administered(event));
+    Err(Failure::Interrupted("another broker returned an unexpected response".to_owned()))
 }
 
 /// Ends the procedure unless the route lists the broker, because an SDK receives only from such a broker.

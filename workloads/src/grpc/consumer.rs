@@ -41,7 +41,7 @@ struct Received {
 pub(super) async fn run(stage: &Stage, shared: &Shared, mine: &MemberPlan) {
     let plan = &shared.plan;
     let connection = Connection::new(stage, &plan.member_name(mine), mine.seed);
-    if stage.has_retention && plan.broker_names > 1 {
+    if stage.may_trim_queues && plan.broker_names > 1 {
         // The subscription is recorded only once every broker name has delivered a message.
         let (group, consumer) = (plan.group.clone(), connection.id.clone());
         stage.recorder.record(What::JoinedLate { group, consumer, tags: None });

@@ -98,7 +98,7 @@ impl Workload for Grpc {
             };
             // Without retention, a new group starts at the first message. Otherwise it is certain to
             // have started in a topic only once it has received a message from every broker.
-            if !stage.has_retention {
+            if !stage.may_trim_queues {
                 (0..plan.topics.len()).for_each(|topic| shared.record_subscription(&stage, topic));
             }
             consumer::run(&stage, &shared, &plan.members[member]).await;

@@ -123,7 +123,9 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
         plan.downtime_ms_max.map_or(director.downtime_max, Duration::from_millis);
     director.has_accounts = plan.brokers.iter().any(|broker| broker.accounts);
     let fills_disk = |kind| matches!(kind, NemesisKind::FullDisk | NemesisKind::NearlyFullDisk);
-    director.has_retention = plan.brokers.iter().any(|broker| broker.kept_ms.is_some())
+    director.has_retention = plan.brokers.iter().any(|broker| broker.kept_ms.is_some());
+    director.may_trim_queues = director.has_retention
+        || plan.has(sim_capsule::Feature::TopicRetention)
         || plan.strikes.iter().any(|strike| fills_disk(strike.kind));
     director.add_gateways(plan);
     let secret = brokers.iter().find_map(|(_, config)| config.cluster_secret.clone());

@@ -103,8 +103,10 @@ pub(crate) struct Director {
     pub(crate) namesrv: Vec<String>,
     /// Whether the brokers have access control enabled.
     pub(crate) has_accounts: bool,
-    /// Whether a short retention or a full disk can make a broker delete segments.
+    /// Whether a short retention can make a broker delete segments.
     pub(crate) has_retention: bool,
+    /// Whether any retention or a full disk can delete the first messages of a queue.
+    pub(crate) may_trim_queues: bool,
     /// Whether brokers restart without an inspection of their recovery.
     pub(crate) starts_directly: bool,
     /// Whether a fault is skipped if it would exceed the fault budget.
@@ -202,6 +204,7 @@ impl Director {
             namesrv: Vec::new(),
             has_accounts: false,
             has_retention: false,
+            may_trim_queues: false,
             starts_directly: false,
             keeps_budget: false,
             is_rolling: false,
@@ -819,6 +822,7 @@ impl Director {
             namesrv: self.namesrv.clone(),
             credentials: self.has_accounts.then(|| super::config::credentials(node.name())),
             has_retention: self.has_retention,
+            may_trim_queues: self.may_trim_queues,
             recorder: self.recorder.held_by(node.name()),
             incarnation: self.control.incarnation(node) as u32 - 1,
             quiet: self.quiet.clone(),
