@@ -39,6 +39,15 @@ pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
         // A decommission succeeds only after every name server has forgotten the broker.
         plan.stay_dead.retain(|node| !plan.namesrvs.contains(node));
         plan.cut_off.clear();
+        // It also waits for the transactions, which only a producer can resolve.
+        for traffic in &plan.traffic {
+            if let Traffic::Grpc(clients) = traffic
+                && let Some(producer) = clients.producers.first()
+                && clients.has_transactions()
+            {
+                plan.stay_dead.retain(|node| *node != producer.name());
+            }
+        }
     }
     let brokers = rotated(plan.brokers.iter().map(|broker| broker.name().to_owned()), rng);
     let groups =
