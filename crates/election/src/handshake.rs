@@ -34,6 +34,9 @@ pub struct Handshake {
     /// The origin of the sender's store. Older versions omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Box<Provenance>>,
+    /// The member that the sender expects at this address. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receiver: Option<u64>,
 }
 
 impl Handshake {
@@ -49,6 +52,7 @@ impl Handshake {
             is_assigned: members.all.get(&config.id).is_some_and(|own| own.is_assigned),
             wants_keepalive: true,
             store: None,
+            receiver: None,
         }
     }
 
@@ -97,6 +101,15 @@ impl Handshake {
                 "the connecting broker is {name} of cluster {cluster}, but its peer is {} of \
                  cluster {}; correct dLegerPeers",
                 config.name, config.cluster
+            ));
+        }
+        // Its responses would count as the votes and acknowledgements of two members.
+        if let Some(expected) = self.receiver.filter(|expected| *expected != config.id) {
+            return Err(format!(
+                "the connecting broker expects n{} at this address, but its peer is n{}; correct \
+                 dLegerSelfId or dLegerPeers",
+                expected.saturating_sub(1),
+                config.id.saturating_sub(1)
             ));
         }
         let known: Vec<u64> = ours.all.keys().copied().collect();

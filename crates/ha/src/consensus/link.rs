@@ -116,6 +116,7 @@ impl Election {
             };
             let handshake = handshake.map(|mut handshake| {
                 handshake.store = Some(Box::new(self.provenance()));
+                handshake.receiver = Some(peer);
                 PeerMessage::Handshake(handshake)
             });
             for mut message in handshake.into_iter().chain(next.take()) {
