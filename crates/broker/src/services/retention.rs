@@ -24,6 +24,11 @@ use crate::services::transactions::set_aside::set_aside_before;
 
 /// How long forced deletion waits for a voter with more disk space to take over.
 const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long moved messages keep their segment while no slave receives them. The slaves may be retired.
+const SLAVE_WAIT_MAX: Duration = Duration::from_secs(600);
+/// The interval and the number of the checks of the slaves' progress in one pass.
+const SLAVE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const SLAVE_POLLS: u32 = 50;
 
 /// Performs the steps that precede the deletion of a segment.
 pub(crate) struct Retention {
@@ -33,6 +38,8 @@ pub(crate) struct Retention {
     packer: Option<Packer>,
     /// When forced deletion began to wait for a handover.
     handover_since: Mutex<Option<Monotonic>>,
+    /// The times of the first and the last check of the current wait for a slave.
+    slave_wait: Mutex<Option<(Monotonic, Monotonic)>>,
 }
 
 deref_to_replica!(Retention.transactions);
@@ -41,8 +48,8 @@ impl Retention {
     /// Serves the store's cleaner until the role ends.
     pub(crate) async fn run(log: Arc<StateLog>, transactions: Arc<Transactions>) {
         let packer = Packer::new(&log);
-        let service =
-            Arc::new(Self { log, transactions, packer, handover_since: Mutex::default() });
+        let (handover_since, slave_wait) = Default::default();
+        let service = Arc::new(Self { log, transactions, packer, handover_since, slave_wait });
         let Some(packer) = &service.packer else { return Self::serve(&service).await };
         let tiering = race(Box::pin(packer.keep_packing()), Box::pin(keep_collecting(packer)));
         race(Self::serve(&service), tiering).await;
@@ -70,6 +77,15 @@ impl Retention {
         self.tier.is_some() || self.ha.as_ref().is_some_and(|ha| ha.epoch() > 0)
     }
 
+    /// Continues the wait for a slave, or begins one if the last wait was abandoned.
+    fn has_slave_wait_expired(&self) -> bool {
+        let (now, mut wait) = (self.clock.monotonic(), self.slave_wait.lock());
+        let current = wait.filter(|(_, checked_at)| now.since(*checked_at) < SLAVE_WAIT_MAX);
+        let since = current.map_or(now, |(since, _)| since);
+        *wait = Some((since, now));
+        now.since(since) >= SLAVE_WAIT_MAX
+    }
+
     /// Runs `step` until it completes, the role ends or the acknowledgement timeout expires.
     async fn bounded(&self, step: impl Future<Output = Result<(), Refusal>>) -> Result<(), String> {
         tokio::select! {
@@ -84,6 +100,29 @@ impl Retention {
 impl RetentionLeader for Retention {
     fn set_aside_transactions(&self, end: u64) -> Boxed<'_, Result<(), String>> {
         Box::pin(self.bounded(set_aside_before(&self.transactions, end)))
+    }
+
+    fn await_slaves(&self, end: u64) -> Boxed<'_, Result<(), String>> {
+        Box::pin(async move {
+            // A replica group commits the release, which follows the moved messages.
+            let Some(ha) = self.ha.as_ref().filter(|ha| ha.has_had_slaves()) else { return Ok(()) };
+            for _ in 0..SLAVE_POLLS {
+                let slaves = ha.status().replicas;
+                let is_replicated = slaves.iter().any(|slave| slave.in_sync)
+                    && slaves.iter().all(|slave| slave.held >= end);
+                if is_replicated {
+                    *self.slave_wait.lock() = None;
+                }
+                if is_replicated || self.has_slave_wait_expired() {
+                    return Ok(());
+                }
+                if slaves.is_empty() {
+                    break;
+                }
+                self.clock.sleep(SLAVE_POLL_INTERVAL).await;
+            }
+            Err("its pending delayed messages or transactions must first reach the slaves".into())
+        })
     }
 
     fn release(&self, to: u64) -> Boxed<'_, Result<(), String>> {

@@ -281,6 +281,38 @@ fn delayed_messages_of_a_missing_segment_are_delivered_when_it_returns() {
 }
 
 #[test]
+fn master_keeps_a_segment_until_its_slave_has_the_delayed_messages() {
+    for has_slave in [true, false] {
+        run(6, async |cluster| {
+            let config = |at| short_lived(cluster.replica(at));
+            (0..2).for_each(|at| cluster.start(at, config(at)));
+            cluster.lead(0).await;
+            // Level 18 is two hours.
+            let delayed = send_request(&send_header("DELAY\u{1}18\u{2}"), "delayed");
+            assert_eq!(cluster.code(0, delayed).await, Some(ResponseCode::SUCCESS));
+            send_backlog(&cluster).await;
+            cluster.control.kill(&cluster.node(1));
+            let delete = async |then_wait| {
+                let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+                cluster.request(0, RemotingCommand::request_without_header(code)).await;
+                cluster.control.sleep(then_wait).await;
+                have_first_segment(&cluster)[0]
+            };
+            assert!(delete(120 * SECOND).await);
+            if has_slave {
+                cluster.control.restart(&cluster.node(1));
+                cluster.start(1, config(1));
+            } else {
+                for _ in 0..5 {
+                    delete(120 * SECOND).await;
+                }
+            }
+            assert!(!delete(30 * SECOND).await);
+        });
+    }
+}
+
+#[test]
 fn full_disk_of_a_master_does_not_release_its_missing_segment() {
     run(6, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));

@@ -55,8 +55,7 @@ impl Cleaner {
     /// Returns true if unreleased segments before `first` are missing, and retention must wait for their
     /// return. A leader also waits on a full disk, because its release applies to every replica.
     fn awaits_missing_segments(&self, first: u64) -> bool {
-        let lacks_space = self.state.is_under_pressure.load(Ordering::Relaxed)
-            || self.state.full_since.lock().is_some();
+        let lacks_space = self.lacks_space();
         self.is_trimmed()
             && self.accepted_loss() < first
             && (self.leader().is_some() || !lacks_space)
@@ -168,6 +167,9 @@ impl Cleaner {
         if !held.entries.is_empty() && held.index.is_catching_up() {
             return Err("the delay index is still being recovered".into());
         }
+        if !held.entries.is_empty() {
+            self.begin_move().await?;
+        }
         let mut records = Vec::with_capacity(held.entries.len());
         let mut corrupt = Held { entries: Vec::new(), ..*held };
         for entry in &held.entries {
@@ -202,6 +204,9 @@ impl Cleaner {
         while !held.entries.is_empty() {
             self.check_not_truncated(held)?;
             let (appended, copied) = self.append_from(queue, &records, &mut end);
+            if copied > 0 {
+                self.record_move();
+            }
             held.copied(copied);
             records.drain(..copied);
             match appended {

@@ -7,6 +7,11 @@ pub trait RetentionLeader: Send + Sync {
     /// Durably moves the pending half messages before log offset `end` to the end of the log.
     fn set_aside_transactions(&self, end: u64) -> Boxed<'_, Result<(), String>>;
 
+    /// Waits briefly until the master of a pair has a slave, and its slaves have the log before `end`.
+    fn await_slaves(&self, _end: u64) -> Boxed<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Commits `to` as the log start of all replicas.
     fn release(&self, to: u64) -> Boxed<'_, Result<(), String>>;
 

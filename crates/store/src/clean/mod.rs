@@ -13,6 +13,7 @@ mod copy_cost;
 mod delayed;
 mod leader;
 mod losses;
+mod moved;
 mod policy;
 mod pressure;
 mod progress;

@@ -81,6 +81,8 @@ pub(crate) struct CleanerState {
     /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
     /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
+    /// The end of the moved messages that the slaves may lack, or 0.
+    pub(super) moved_end: AtomicU64,
     /// The base of the last sampled segment, the average length of its pending delayed messages, and
     /// the time until which that estimate is reused.
     pub(super) delayed_estimate: Mutex<Option<(u64, u64, Monotonic)>>,
@@ -174,7 +176,10 @@ impl Cleaner {
         }
         runtime::sometimes!("store: retention waited for a pending transaction");
         let leader = self.leader().ok_or("the leader has not resolved a transaction yet")?;
-        leader.set_aside_transactions(segment.end()).await
+        self.begin_move().await?;
+        let moved = leader.set_aside_transactions(segment.end()).await;
+        self.record_move();
+        moved
     }
 
     /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
@@ -420,6 +425,7 @@ impl Cleaner {
             tracing::warn!(%error, "failed to save expired.json before deleting a segment");
         }
         self.copy_pending_delayed(segment.base..segment.end()).await?;
+        self.finish_moves().await?;
         match self.release(range.end, leader).await {
             Err(cause) if is_last_resort && !self.is_tiered() => {
                 self.accept_loss(range.end);
