@@ -310,6 +310,29 @@ fn key_query_pages_through_more_indexes_than_one_request_reads() {
 }
 
 #[test]
+fn query_by_id_finds_the_attempts_in_two_segments() {
+    run(2, async |tiered| {
+        tiered.start_single().await;
+        for _ in 0..2 {
+            tiered.request(0, send_request(&send_header("UNIQ_KEY\x01RETRIED"), "body")).await;
+            tiered.roll(0, BUSY, 2).await;
+        }
+        assert!(!tiered.has_first_segment(0));
+        let (control, node) = (&tiered.cluster.control, tiered.cluster.control.node("client"));
+        let runtime = control.runtime(&node);
+        let found = control.on(&node, async move {
+            let client = Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".into()]));
+            let (topic, key, end_ms) = (TOPIC.into(), "RETRIED".into(), i64::MAX.unsigned_abs());
+            let query =
+                KeyQuery { topic, key, is_unique: true, count_max: 32, begin_ms: 0, end_ms };
+            client.query_message(&query).await.expect("the query succeeds")
+        });
+        let found = found.await.expect("the node is running");
+        assert_eq!(Vec::from_iter(found.iter().map(|message| message.queue_offset.0)), [0, 1]);
+    });
+}
+
+#[test]
 fn failing_bucket_names_the_object_and_never_moves_a_consumer() {
     run(3, async |tiered| {
         tiered.start_single().await;

@@ -17,6 +17,8 @@ use crate::base::Refusal;
 const INDEXES_MAX: usize = 32;
 /// The time after which a request starts no further index, so that it ends before clients time out.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
+/// The time before a match in which a query by message ID searches for the producer's earlier attempts.
+const RETRY_TIME_MS: u64 = 60_000;
 
 /// The matching records and their store times, by log offset.
 type Matches = BTreeMap<u64, (u64, Bytes)>;
@@ -38,11 +40,10 @@ impl History<'_> {
         // The key index keeps purged and expired messages until their segment is deleted.
         result.messages.retain(|it| View::parse(it).is_ok_and(|view| self.is_unexpired(&view)));
         let count_max = request.count_max.min(QUERY_COUNT_MAX);
-        let enough = if is_unique { count_max.min(1) } else { count_max };
-        if result.messages.len() >= enough || !self.has_tiered_messages(request.topic).await {
+        if result.messages.len() >= count_max || !self.has_tiered_messages(request.topic).await {
             return Ok((result, None));
         }
-        let (clock, lookup) = (&self.replica.clock, self.lookup()?);
+        let clock = &self.replica.clock;
         let (began, segments) = (clock.monotonic(), self.replica.state().tier.segments.clone());
         // The store may have been deleting its first segment during its own search.
         let mut before = before.unwrap_or(self.replica.store.min_offset().0 + 1);
@@ -54,13 +55,25 @@ impl History<'_> {
         let mut next = None;
         for searched in 0.. {
             let segment = segments.range(..before).rfind(|it| overlaps(request, it.1.times));
-            let Some((_, segment)) = segment.filter(|_| matches.len() < enough) else { break };
-            let is_late = searched > 0 && clock.monotonic().since(began) > SEARCH_TIME_MAX;
-            if searched == INDEXES_MAX || is_late {
-                next = Some(before);
+            let Some((_, segment)) = segment.filter(|_| matches.len() < count_max) else { break };
+            let oldest_ms = matches.values().map(|(time, _)| *time).min().filter(|_| is_unique);
+            if oldest_ms.is_some_and(|time| segment.times.1 + RETRY_TIME_MS < time) {
                 break;
             }
-            self.search_segment(lookup, segment, request, accepts, &mut matches).await?;
+            let is_late = searched > 0 && clock.monotonic().since(began) > SEARCH_TIME_MAX;
+            if searched == INDEXES_MAX || is_late {
+                // The next request would not know the match, and would search all older indexes.
+                next = oldest_ms.is_none().then_some(before);
+                break;
+            }
+            let searching = async {
+                self.search_segment(self.lookup()?, segment, request, accepts, &mut matches).await
+            };
+            match searching.await {
+                // An outage of the bucket must not hide the message that was found.
+                Err(_) if oldest_ms.is_some() => break,
+                searched => searched?,
+            }
             before = segment.base;
         }
         let older = matches.len().saturating_sub(count_max);
