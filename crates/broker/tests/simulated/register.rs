@@ -10,7 +10,7 @@ use protocol::header::{CreateTopicRequestHeader, GetRouteInfoRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use runtime::Stream;
-use sim::fault::{partition, wiped_disk};
+use sim::fault::{half_open, partition, wiped_disk};
 use store::FlushMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -120,6 +120,16 @@ fn a_broker_with_a_new_disk_takes_its_topics_out_of_the_route() {
         scene.control.sleep(SECOND).await;
         assert!(route(&scene, "TBW102").await.is_some());
         assert!(route(&scene, "Created").await.is_none(), "it has no such topic");
+    });
+}
+
+#[test]
+fn a_half_open_connection_is_replaced_before_the_next_registration() {
+    run(57, config(FlushMode::Sync), async |scene| {
+        half_open::between(&scene.control, &scene.broker, &scene.namesrv);
+        scene.control.sleep(17 * SECOND).await;
+        create(&scene, "Created").await;
+        assert!(route(&scene, "Created").await.is_some());
     });
 }
 

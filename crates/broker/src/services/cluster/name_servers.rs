@@ -30,6 +30,8 @@ pub(crate) struct NameServer {
     authenticated: Mutex<Option<u64>>,
     /// The id of the connection on which the last probe failed.
     pub(super) silent_connection: Mutex<Option<u64>>,
+    /// Counts the times at which a responsive connection failed a probe.
+    pub(super) silences: Watermark,
 }
 
 impl NameServers {
@@ -115,6 +117,7 @@ impl NameServer {
             connection: Mutex::default(),
             authenticated: Mutex::default(),
             silent_connection: Mutex::default(),
+            silences: Watermark::default(),
         }
     }
 

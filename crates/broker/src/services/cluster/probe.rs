@@ -33,6 +33,9 @@ pub(super) async fn keep_probing(service: &Registrar, server: &NameServer) {
             .ext_fields
             .insert(LACKS_QUORUM_FIELD, service.lacks_majority().is_some().to_string());
         let is_silent = connection.request(request, TIMEOUT).await.is_err();
+        if is_silent && server.is_responsive() {
+            server.silences.raise_to(server.silences.reached() + 1);
+        }
         *server.silent_connection.lock() = is_silent.then(|| connection.id());
     }
 }

@@ -134,6 +134,8 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
                     () = service.leaving.stopped(), if !service.is_leader() => {}
                     _ = connection.closed() => {}
                     () = full_due => {}
+                    // A registration has a longer timeout, and replaces a connection that is dead.
+                    _ = server.silences.wait(server.silences.reached() + 1) => previous = None,
                     () = standing_changed(service, &standing) => previous = None,
                     () = caught_up(catch_up) => previous = None,
                     // Force a full registration even though the topics are unchanged.
@@ -146,9 +148,9 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
             Err(error) => {
                 server.set_connection(None);
                 let backoff = match error {
-                    RegisterError::Remoting(RemotingError::Connect { .. }) => {
-                        retry.min(RECONNECT_BACKOFF_MAX)
-                    }
+                    RegisterError::Remoting(
+                        RemotingError::Connect { .. } | RemotingError::Timeout { .. },
+                    ) => retry.min(RECONNECT_BACKOFF_MAX),
                     _ => retry,
                 };
                 if retry == first_retry || service.clock.monotonic() >= next_warning {
