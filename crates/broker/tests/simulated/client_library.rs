@@ -297,6 +297,36 @@ fn lite_pull_consumer_resumes_at_committed_offset() {
 }
 
 #[test]
+fn broadcast_consumer_saves_a_corrected_offset_at_once() {
+    run(96, config(FlushMode::Async), async |scene| {
+        let node = scene.control.node("one");
+        let client = client(&scene, &node, "");
+        let producer = producer(&client, ProducerConfig::default());
+        let config = PushConfig { broadcast: true, commit_interval: 3_600 * SECOND, ..group() };
+        let start = || {
+            let listener = Arc::new(Notes::default());
+            PushConsumer::start(&client, config.clone(), wanted(), listener).expect("starts")
+        };
+        let saved = || {
+            let mut files = scene.control.disk_image(&node).cache.into_iter();
+            files.find(|(path, _)| path.ends_with("offsets.json")).expect("the offsets are saved").1
+        };
+        send_numbers(&producer, &["a"], 0..4).await;
+        let consumer = start();
+        scene.control.sleep(20 * SECOND).await;
+        consumer.shutdown().await;
+        let stale = saved();
+        scene.control.kill(&scene.broker);
+        sim::fault::wiped_disk::wipe(&scene.control, &scene.broker);
+        let _restarted = scene.restart().await;
+        send_numbers(&producer, &["a"], 0..1).await;
+        let _consumer = start();
+        scene.control.sleep(40 * SECOND).await;
+        assert_ne!(saved(), stale);
+    });
+}
+
+#[test]
 fn broadcast_reaches_every_consumer_with_local_offsets() {
     run(96, config(FlushMode::Async), async |scene| {
         let (node, other) = (scene.control.node("one"), scene.control.node("two"));

@@ -82,7 +82,8 @@ pub(crate) async fn try_commit(
     let known = committed.is_some_and(|(offset, at)| {
         offset == ceiling && now.since(at) < member.config.recommit_interval
     });
-    if known || assigned.dropped.is_stopped() {
+    // The periodic save of a file does not update `committed`.
+    if known && member.local.is_none() || assigned.dropped.is_stopped() {
         return Ok(());
     }
     let done = send(member, assigned, ceiling).await;
@@ -101,7 +102,8 @@ pub(crate) async fn commit_final(member: &Member, assigned: &AssignedQueue) {
         return;
     };
     let known = match &member.local {
-        Some(local) => local.get(&assigned.queue).await,
+        // The file has no other owner, and must follow a correction or a reset to a lower offset.
+        Some(_) => Ok(None),
         None => member.client.committed(&member.config.group, &assigned.queue).await,
     };
     // RocketMQ brokers also return 0 if the group has no offset for the queue.

@@ -296,6 +296,15 @@ impl AssignedQueue {
         }
     }
 
+    /// Continues at the offset with which the broker has corrected a pull of `epoch`.
+    pub(crate) fn correct(&self, epoch: u64, to: QueueOffset) {
+        if self.with_progress_in_epoch(epoch, |progress| progress.restart(to)).is_some()
+            && let Some(mut settled) = self.settled()
+        {
+            *settled = settled.min(Some(to));
+        }
+    }
+
     /// Marks all polled messages as processed, so that their offsets can be committed.
     pub(crate) fn settle(&self) {
         if let (Some(at), Some(mut settled)) = (self.with(|it| it.ceiling()), self.settled()) {

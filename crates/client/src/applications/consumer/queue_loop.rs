@@ -9,12 +9,12 @@ use protocol::ResponseCode;
 use runtime::sometimes;
 use runtime::sync::{Either, race};
 
-use super::deliver;
 use super::member::{AssignedQueue, Member};
 use super::ordered_queue::Batch;
 use super::progress::Taken;
 use super::reaction::{self, Reaction};
 use super::requests::{PullRequest, PullResponse};
+use super::{commit, deliver};
 use crate::config::ConsumeFrom;
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
@@ -196,7 +196,13 @@ async fn react(
             let code = ResponseCode::PULL_OFFSET_MOVED;
             tracing::warn!(%queue, %to, %code, remark = %pulled.remark, "correcting an out-of-range offset");
             report_position(member, queue, to);
-            assigned.with_progress_in_epoch(epoch, |progress| progress.restart(to));
+            assigned.correct(epoch, to);
+            // The broker trusts this client after its next pull, even if it restarts with the old file.
+            if member.local.is_some()
+                && let Err(error) = commit::try_commit(member, assigned).await
+            {
+                tracing::warn!(%queue, %error, "failed to save the corrected broadcast offset");
+            }
         }
         (Reaction::Introduce, _) => {
             member.client.request_heartbeat();
