@@ -226,6 +226,16 @@ pub struct Standing {
     pub shown: u64,
     /// The end of the log range that the replica has stored, according to its flush mode.
     pub held: u64,
+    /// Whether the replica is catching up with the leader of a later term than `round`.
+    pub follows_later_term: bool,
+}
+
+impl Standing {
+    /// Returns the end of the log range that is known to have been visible in the term `round`. A
+    /// later leader also commits the records of earlier terms.
+    pub(crate) fn shown_in_term(&self) -> u64 {
+        if self.follows_later_term { 0 } else { self.shown }
+    }
 }
 
 /// An operation or observation that is recorded in the history.

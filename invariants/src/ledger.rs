@@ -330,6 +330,8 @@ pub struct Ledger {
     pub(crate) lost_files: Vec<(String, String)>,
     /// The nodes and true times at which a store was replaced by a copy.
     pub(crate) restores: Vec<(String, u64)>,
+    /// The nodes and true times at which a server completed its startup, which ends its downtime.
+    pub(crate) startups: Vec<(String, u64)>,
     pub(crate) detachments: Vec<Detachment>,
     /// The node and the bytes of each record that is set aside and reported at the end of the run.
     pub(crate) set_aside: BTreeSet<(String, Bytes)>,

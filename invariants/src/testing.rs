@@ -262,6 +262,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Records that node `n` completes its startup `delay_ms` from now.
+    pub(crate) fn complete_startup_in(&mut self, delay_ms: u64) {
+        self.watch.get_mut().completed_startup("n", self.now_ms + delay_ms);
+    }
+
     fn of(watch: Watch) -> Self {
         Self { watch: watch.into(), now_ms: 1_000, log: Vec::new(), is_finished: false.into() }
     }

@@ -138,6 +138,11 @@ impl Watch {
         self.ledger.restores.push((node.to_owned(), at_ms));
     }
 
+    /// Records that the server on `node` completed its startup at `at_ms`.
+    pub fn completed_startup(&mut self, node: &str, at_ms: u64) {
+        self.ledger.startups.push((node.to_owned(), at_ms));
+    }
+
     /// Records that the replica on `node` runs as a single broker during a `period` of true time.
     pub fn detached(&mut self, node: &str, period: (u64, u64)) {
         self.ledger.detachments.push(Detachment { node: node.to_owned(), period });

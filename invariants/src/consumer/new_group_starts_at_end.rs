@@ -64,8 +64,8 @@ const CLAIM: Claim = Claim {
     sentence: "A new group that consumes from the last offset starts each queue after all messages \
                that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
-    limits: "Checks only the group's first start in each queue, against OK messages in the final \
-             log. C3 covers groups that start at the first message. A consumer that joined while \
+    limits: "Checks only the group's first start in each queue, against the OK messages of the \
+             final log that the master had then. C3 covers groups that start at the first message. A consumer that joined while \
              the broker was down may read its queues from their first message, and so may a group \
              whose first offsets were legally truncated.",
 };
@@ -98,7 +98,7 @@ impl Invariant for NewGroupStartsAtEnd {
                     let placed = sent.placed().filter(|it| is_before && it.queue == *queue);
                     // A message without a full acknowledgement may not be visible yet.
                     let is_visible =
-                        || sent.class() == Class::Ok && model.contains(sent, event.at_ms);
+                        || sent.class() == Class::Ok && model.serves(sent, event.at_ms);
                     placed.filter(|it| it.offset < *to || is_visible())
                 });
                 let last = before.map(|placed| placed.offset).max();
@@ -139,6 +139,27 @@ mod tests {
         begins(2).0.assert_green();
         let (run, joined, event) = begins(1);
         run.assert_red(&[joined, event]);
+    }
+
+    #[test]
+    fn a_master_cannot_skip_the_messages_that_only_its_successor_has() {
+        for is_replaced in [false, true] {
+            let mut run = Run::pair(NewGroupStartsAtEnd::default());
+            run.send(0, 0);
+            run.pass(2 * SETTLE_MS);
+            if is_replaced {
+                run.fault_on("slave", Fault::Leads { held_to: 0 });
+            }
+            run.pass(2 * SETTLE_MS);
+            let (group, consumer) = ("late".to_owned(), "c.0".to_owned());
+            run.event(What::JoinedLate {
+                group: group.clone(),
+                consumer: consumer.clone(),
+                tags: None,
+            });
+            run.event(What::Rewound { group, consumer, queue: queue(), to: QueueOffset(0) });
+            assert_eq!(run.has_violation(), !is_replaced);
+        }
     }
 
     #[test]

@@ -7,6 +7,8 @@ use super::image::{DiskImage, number};
 const MARK_AT: usize = 64;
 /// The magic bytes of the durability mark, without the version digit.
 const MAGIC: &[u8] = b"hotfire";
+/// The number of queue entries in a mark that makes the next startup rebuild the queues.
+const REBUILDING: u64 = u64::MAX;
 
 /// The decoded contents of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,9 +19,10 @@ pub struct Checkpoint {
     pub logics_ms: u64,
     /// The store timestamp up to which the index is checkpointed, in ms.
     pub index_ms: u64,
-    /// The log offset below which the log and its queues are durable, or `None` without a valid
-    /// mark.
+    /// The log offset below which the log is durable, or `None` without a valid mark.
     pub durable_to: Option<u64>,
+    /// Whether the queues are durable below that offset too. They are not during their rebuild.
+    pub covers_queues: bool,
     /// The later log offset below which only the log is durable, if the file has one.
     pub committed_to: Option<u64>,
     /// A description of the corruption, if the mark is corrupt.
@@ -45,6 +48,7 @@ pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
         let sum = page.get(..crc_at).map(|covered| u64::from(crc::of(covered)));
         if sum.is_some() && sum == number::<4>(page, crc_at) {
             checkpoint.durable_to = number::<8>(page, MARK_AT + 8);
+            checkpoint.covers_queues = number::<8>(page, MARK_AT + 16) != Some(REBUILDING);
             let sum = page.get(MARK_AT + 44..MARK_AT + 52).map(|field| u64::from(crc::of(field)));
             checkpoint.committed_to =
                 number::<8>(page, MARK_AT + 44).filter(|_| sum == number::<4>(page, MARK_AT + 52));

@@ -53,7 +53,7 @@ mod tests {
             leads: true,
             shown: 100,
             held: 300,
-            is_preferred: false,
+            ..Standing::default()
         };
         run.event(stands("n", began));
         run.event(stands("n", Standing { shown, ..began }));

@@ -62,7 +62,7 @@ impl Invariant for LeaderCompleteness {
             if has_taken_over && later.round - earlier.round >= TAKEOVER_TERMS_MIN {
                 continue;
             }
-            found.check(earlier.shown <= later.start, [*index, event.index], || {
+            found.check(earlier.shown_in_term() <= later.start, [*index, event.index], || {
                 let (shown, start) = (earlier.shown, later.start);
                 format!(
                     "{broker} made its log visible up to {shown}, but a later epoch starts at \
@@ -87,6 +87,17 @@ mod tests {
         let short = Standing { round: 2, start: 30, ..Standing::default() };
         let short = run.event(stands("slave", short));
         run.assert_red(&[converted, short]);
+    }
+
+    #[test]
+    fn a_later_leader_may_commit_the_tail_that_an_abandoned_term_lacked() {
+        for follows_later_term in [true, false] {
+            let mut run = Run::elected(LeaderCompleteness::default());
+            run.event(stands("n", Standing { round: 2, start: 30, ..Standing::default() }));
+            let old = Standing { round: 1, shown: 40, follows_later_term, ..Standing::default() };
+            run.event(stands("slave", old));
+            assert_eq!(run.has_violation(), !follows_later_term);
+        }
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use super::samples::{ABSENT, Sample, samples, server_faults};
 use crate::invariant::Rule;
-use crate::ledger::Entry;
 use crate::prelude::*;
 use crate::promise::Replica;
 
@@ -16,8 +15,8 @@ const CLAIM: Claim = Claim {
     sentence: "A cluster check reports every broker with a dead replica, and an error once sends or \
                deliveries have failed for a minute.",
     source: "a dead broker disappears from the name servers, and a hung disk returns no error",
-    limits: "The minute begins again when a fault begins or ends. A broker is not checked for dead \
-             replicas once an operator removes a member or decommissions it.",
+    limits: "The minute begins again when a fault begins or ends, and a crash ends with the startup. \
+             A broker is not checked for dead replicas once an operator removes a member or decommissions it.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -25,10 +24,12 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
     if samples.is_empty() {
         return;
     }
-    let faults = server_faults(model);
+    let faults = server_faults(model).into_iter().flat_map(|fault| [fault.at_ms, fault.ends_ms()]);
+    let startups = model.ledger.startups.iter().map(|(_, at_ms)| *at_ms);
+    let changes_ms = Vec::from_iter(faults.chain(startups));
     for sample in &samples {
         check_dead_replicas(model, sample, found);
-        check_outage(&faults, sample, found);
+        check_outage(&changes_ms, sample, found);
     }
 }
 
@@ -57,12 +58,11 @@ fn check_dead_replicas(world: &World<'_>, sample: &Sample<'_>, found: &mut Found
     }
 }
 
-fn check_outage(faults: &[&Entry], sample: &Sample<'_>, found: &mut Found) {
+/// `changes_ms` are the times at which a fault began or ended.
+fn check_outage(changes_ms: &[u64], sample: &Sample<'_>, found: &mut Found) {
     let Some(canary) = &sample.report.canary else { return };
     let minute = sample.from_ms.saturating_sub(OUTAGE_MS_MAX)..=sample.to_ms;
-    let is_steady = !faults
-        .iter()
-        .any(|entry| minute.contains(&entry.at_ms) || minute.contains(&entry.ends_ms()));
+    let is_steady = !changes_ms.iter().any(|at_ms| minute.contains(at_ms));
     if is_steady && canary.stored_ms.min(canary.delivered_ms) < *minute.start() {
         found.check(
             sample.reports(&canary.broker, |finding| finding.is_error),

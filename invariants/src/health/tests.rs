@@ -33,6 +33,10 @@ fn a_dead_replica_and_a_minute_without_service_must_be_reported() {
         check(run, (!has_bug).then_some("broker-missing"), 1);
     });
     detects(outages::RULE, |run, has_bug| check(run, None, if has_bug { 61_000 } else { 59_000 }));
+    detects(outages::RULE, |run, has_bug| {
+        run.complete_startup_in(if has_bug { 0 } else { 59_000 });
+        check(run, None, 61_000);
+    });
 }
 
 #[test]

@@ -73,6 +73,19 @@ impl<'a> Model<'a> {
         log.sent(sent).is_some_and(|it| log.is_kept(it) && !log.is_trimmed(it, at_ms))
     }
 
+    /// Like [`Model::contains`], but also requires that the master at `at_ms` had the record. A later
+    /// promotion can bring back records that this master lacked.
+    pub(crate) fn serves(&self, sent: &Sent, at_ms: u64) -> bool {
+        let Some(placed) = sent.placed() else { return false };
+        let log = self.log(&placed.queue.broker_name);
+        let master = &log.broker.served_by(at_ms, self.ledger).node;
+        let mut copies = log.sent(sent).into_iter().flat_map(|written| &written.copies);
+        self.contains(sent, at_ms)
+            && copies.any(|copy| {
+                log.broker.copies[copy.replica].node == *master && copy.written_ms <= at_ms
+            })
+    }
+
     /// Returns true if a decommission copied `record` to the log of `broker_name`.
     pub(crate) fn is_moved(&self, broker_name: &str, record: &Record) -> bool {
         let mut sources = self

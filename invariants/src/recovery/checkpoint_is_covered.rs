@@ -29,7 +29,9 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     if world.may_have_corrupt_log(&disk.node) {
         return;
     }
-    let is_struck = |queue: (&str, u32), at| world.ledger.is_made_anew(&disk.node, queue, at);
+    let is_struck = |queue: (&str, u32), at| {
+        !checkpoint.covers_queues || world.ledger.is_made_anew(&disk.node, queue, at)
+    };
     let wrong = wrong(disk, checkpoint, durable_to, is_struck).or_else(|| {
         let device = without_hidden_writes(world, disk)?;
         let lost = missing(disk, &device, durable_to, is_struck)?;
@@ -117,7 +119,8 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let last = disk.log.records.iter().rfind(|record| !record.is_state());
         let last = last.filter(|_| world.serves_soundly(&disk.node));
         if let Some(last) = last {
-            let durable_to = disk.checkpoint.as_ref().and_then(|page| page.durable_to);
+            let complete = disk.checkpoint.as_ref().filter(|page| page.covers_queues);
+            let durable_to = complete.and_then(|page| page.durable_to);
             found.check_record(durable_to > Some(last.address), last, || {
                 format!(
                     "the last message is at {}, but the checkpoint is only at {durable_to:?}",
@@ -170,6 +173,21 @@ mod tests {
         told(changed(vouched(address(2), 7), LOG, torn)).assert_red(&[]);
         let holed = |bytes: &mut Vec<u8>| bytes[20..40].fill(0);
         told(changed(vouched(address(2), 7), QUEUE, holed)).assert_red(&[]);
+    }
+
+    #[test]
+    fn checkpoint_of_a_rebuild_covers_only_the_log() {
+        let rebuilding = |durable_to| {
+            let mut image = vouched(durable_to, 7);
+            image.remove(QUEUE);
+            changed(image, "store/checkpoint", |page| {
+                page[80..88].fill(0xFF);
+                let crc = crate::testing::crc32(&page[..88]);
+                page[88..92].copy_from_slice(&crc.to_be_bytes());
+            })
+        };
+        told(rebuilding(address(2))).assert_green();
+        told(rebuilding(address(3))).assert_red(&[]);
     }
 
     #[test]

@@ -307,6 +307,12 @@ impl Broker {
         self.role.cx.ha.as_ref().map(Ha::status)
     }
 
+    /// Returns the number of the newest epoch that this replica knows, or 0 without replication. The log
+    /// of a follower may not have reached that epoch yet.
+    pub fn newest_epoch(&self) -> u64 {
+        self.role.cx.ha.as_ref().map_or(0, Ha::epoch)
+    }
+
     /// Returns the reason why `/readyz` fails, or `None` if the broker is ready.
     pub fn not_ready_reason(&self) -> Option<String> {
         web::monitoring::Monitored::not_ready_reason(&*self.service)

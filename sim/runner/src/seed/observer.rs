@@ -234,6 +234,11 @@ impl Observer {
         self.watch.restored(node, self.control.now_true_ms());
     }
 
+    /// Records that the server on `node` has completed its startup.
+    pub(crate) fn completed_startup(&mut self, node: &str) {
+        self.watch.completed_startup(node, self.control.now_true_ms());
+    }
+
     /// Records that a replica now runs as a single broker for `duration`.
     pub(crate) fn detached(&mut self, node: &str, duration: Duration) {
         let now_ms = self.control.now_true_ms();

@@ -450,6 +450,7 @@ async fn watch_member(
                 .filter(|to| *to > store.min_offset().0)
                 .unwrap_or(0),
             held: store.held().reached(),
+            follows_later_term: status.epoch < broker.newest_epoch(),
         };
         let is_new = last.is_none_or(|last| last.round != standing.round);
         if is_new && last.is_some_and(|last| last.leads) && standing.leads {

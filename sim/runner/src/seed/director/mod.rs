@@ -842,6 +842,7 @@ impl Director {
                 }
                 match end {
                     Ok(()) => {
+                        self.observer.completed_startup(node.name());
                         if !self.observer.has_peers(node.name()) {
                             self.watch_leader(&node);
                         }
