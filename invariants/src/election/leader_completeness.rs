@@ -12,6 +12,8 @@ pub(crate) struct LeaderCompleteness {
     seen: BTreeMap<String, Vec<(Standing, usize)>>,
     /// The nodes and the epochs of those states.
     epochs: BTreeSet<(String, u64)>,
+    /// The epochs that each replica has reported only while it was detached.
+    detached_epochs: BTreeSet<(String, u64)>,
 }
 
 /// The number of terms that only a takeover skips. ST2 checks what a takeover must keep.
@@ -38,14 +40,17 @@ impl Invariant for LeaderCompleteness {
         let seen = self.seen.entry(broker.clone()).or_default();
         let is_detached = |at_ms| model.log(broker).is_detached(node, at_ms);
         // A backup of a detached replica brings that epoch back.
-        let is_restored = model.ledger.restores.iter().any(|(restored, backup_ms)| {
-            restored == node && *backup_ms <= event.at_ms && is_detached(*backup_ms)
+        let is_restored = model.ledger.restores.iter().any(|(restored, at_ms)| {
+            restored == node
+                && *at_ms <= event.at_ms
+                && (is_detached(*at_ms) || self.detached_epochs.contains(&epoch))
         });
         let is_term = standing.leads
             || seen
                 .iter()
                 .any(|(other, _)| (other.round, other.start) == (standing.round, standing.start));
         if !self.epochs.contains(&epoch) && (is_detached(event.at_ms) || is_restored && !is_term) {
+            self.detached_epochs.insert(epoch);
             return;
         }
         self.epochs.insert(epoch);
