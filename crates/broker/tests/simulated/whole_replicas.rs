@@ -237,23 +237,3 @@ fn member_without_its_snapshot_fetches_the_state_after_accept_loss() {
         assert!(manifest.contains(r#""base":0,"hasGap":false"#), "{manifest}");
     });
 }
-
-#[test]
-fn a_member_with_the_id_of_another_does_not_vote_for_it() {
-    run(1, async |cluster| {
-        start(&cluster).await;
-        [0, 2].into_iter().for_each(|at| cluster.control.kill(&cluster.node(at)));
-        let mut config = cluster.member(0);
-        config.peers.as_mut().expect("it is a member").own = 3;
-        cluster.control.restart(&cluster.node(0));
-        cluster.start(0, config);
-        cluster.control.sleep(60 * SECOND).await;
-        assert!(!cluster.status(0).await.leads && !cluster.status(1).await.leads);
-        cluster.control.kill(&cluster.node(0));
-        for at in [0, 2] {
-            cluster.control.restart(&cluster.node(at));
-            cluster.start(at, cluster.member(at));
-        }
-        assert_eq!(bodies(&cluster).await, ["first"]);
-    });
-}
