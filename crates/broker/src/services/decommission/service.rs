@@ -40,7 +40,7 @@ pub(crate) struct Decommission {
     pub(super) pull_offsets: Mutex<PullOffsets>,
     pub(crate) owner: Owner,
     pub(super) leads_since: Monotonic,
-    /// Whether this leader has begun the decommission, so that the route wait has followed its start.
+    /// Whether this leader began the decommission. If so, its consumers had the route wait to connect.
     pub(super) has_begun_here: AtomicBool,
     /// Serializes the changes of the state.
     pub(super) changing: tokio::sync::Mutex<()>,
