@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::body::BrokerData;
-use protocol::leader::{CONFIRMATION_AGE_MAX, Claim};
+use protocol::leader::{CONFIRMATION_AGE_MAX, Claim, TAKEOVER_STEP_MIN};
 use runtime::Monotonic;
 
 use crate::table::{LiveBroker, RouteTable};
@@ -27,6 +27,27 @@ impl RouteTable {
             claims.insert(name.clone(), claim);
         }
         claims
+    }
+
+    /// Returns true if another site has taken the log `log_id` over from a leader with this `epoch` and
+    /// these `voters`. That lasts only while a voter of the other site is registered, because an
+    /// operator may abandon a takeover.
+    pub(crate) fn is_taken_over(
+        &self,
+        name: &str,
+        log_id: &str,
+        epoch: u64,
+        voters: &[i64],
+    ) -> bool {
+        let Some(last_voters) = self.members.get(name) else { return false };
+        let Some(broker) = self.brokers.get(name) else { return false };
+        let step = self.epochs.get(name).map_or(0, |last| last.saturating_sub(epoch));
+        let is_same_log = self.group_logs.get(name).is_some_and(|last| last == log_id);
+        // After an interrupted switch, the sites share some voters.
+        let strangers = voters.iter().filter(|id| !last_voters.contains(id)).count();
+        let is_other_site = strangers > voters.len() / 2;
+        let has_voter = last_voters.iter().any(|id| broker.broker_addrs.contains_key(id));
+        is_same_log && step >= TAKEOVER_STEP_MIN && is_other_site && has_voter
     }
 
     /// Returns true if another name server may know a leader that this table lacks.

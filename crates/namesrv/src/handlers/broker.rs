@@ -111,11 +111,8 @@ pub(crate) fn register(
         let ids = silent.take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok());
         state.table().note_silent(&header.broker_name, ids.collect());
         let name = header.broker_name.clone();
-        match request.ext_fields.get(known_brokers::MEMBERS_FIELD) {
-            Some(ids) => state.table().members.insert(
-                name,
-                ids.split(',').take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok()).collect(),
-            ),
+        match member_ids(request) {
+            Some(ids) => state.table().members.insert(name, ids),
             None => state.table().members.remove(&name),
         };
     } else if let Some(topics) = slave_topics {
@@ -162,6 +159,12 @@ pub(crate) fn register(
     })
 }
 
+/// Returns the broker IDs of the members that an elected leader reports, which exclude the standby.
+fn member_ids(request: &RemotingCommand) -> Option<Vec<i64>> {
+    let ids = request.ext_fields.get(known_brokers::MEMBERS_FIELD)?;
+    Some(ids.split(',').take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok()).collect())
+}
+
 /// Rejects a request if its broker has since registered through a newer connection. The network can
 /// delay a request beyond a restart. If that request were applied, the end of its connection would
 /// remove the running broker from the routes.
@@ -203,6 +206,14 @@ fn reject_replaced(
     let leader = state.table().elected_leader(name);
     if is_elected {
         if leader.is_none() {
+            let voters = member_ids(request).unwrap_or_default();
+            let epoch = master.epoch.unwrap_or(0);
+            if state.table().is_taken_over(name, &log.id, epoch, &voters) {
+                return Some(rejection.with_remark(format!(
+                    "registration rejected: another site has taken over {name}, and has no leader \
+                     now; to abandon that takeover, stop all brokers of {name} at that site"
+                )));
+            }
             // A member that runs alone numbers its epochs like later terms.
             state.table().epochs.remove(name);
         }

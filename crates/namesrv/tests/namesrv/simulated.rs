@@ -188,6 +188,41 @@ fn a_group_without_a_leader_still_outranks_the_site_that_it_has_taken_over() {
 }
 
 #[test]
+fn an_old_site_cannot_register_its_leader_while_a_voter_of_the_new_site_is_registered() {
+    const OLD_LEADER: &str = "10.0.1.2:10911";
+    let leader = |address: &str, epoch: u64, members: &str| {
+        let mut request = registration(0, address);
+        request.ext_fields.insert(LOG_FIELD, "log:0:0");
+        request.ext_fields.insert("writeNames", "0");
+        request.ext_fields.insert("epoch", epoch.to_string());
+        request.ext_fields.insert(MEMBERS_FIELD, members);
+        request
+    };
+    for (case, members, follower_id, expected) in [
+        ("an election at the new site", "1,2,3", 5, ResponseCode::SYSTEM_ERROR),
+        ("an interrupted switch", "1,2,3,4", 5, ResponseCode::SYSTEM_ERROR),
+        ("an abandoned takeover", "1,2,3", 2, ResponseCode::SUCCESS),
+        ("a restored group", "4,5,6", 5, ResponseCode::SUCCESS),
+    ] {
+        let fixture = fixture(1);
+        fixture.world.block_on(async {
+            let _namesrv = fixture.start().await;
+            let (new_leader, others) = (fixture.broker(), fixture.client());
+            new_leader.call(leader(BROKER, 7 + TAKEOVER_STEP_MIN, "4,5,6")).await;
+            others.register(follower_id, "10.0.0.3:10911").await;
+            fixture.world.kill(&fixture.broker);
+            fixture.world.sleep(Duration::from_secs(2)).await;
+
+            let response = others.call(leader(OLD_LEADER, 7, members)).await;
+            assert_eq!(response.response_code(), expected, "{case}");
+            let listing = Listing::decode(&others.call(Listing::request()).await).unwrap();
+            let master = (expected == ResponseCode::SUCCESS).then_some(OLD_LEADER);
+            assert_eq!(listing.master("broker-a"), master, "{case}");
+        });
+    }
+}
+
+#[test]
 fn late_requests_of_an_earlier_process_do_not_remove_a_restarted_broker() {
     let fixture = fixture(1);
     fixture.world.block_on(async {
