@@ -1,5 +1,9 @@
 //! The pause during which a leader holds new requests, because it is transferring its leadership.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::ready;
+
 use runtime::sync::Watermark;
 
 use crate::base::limiter::{Limiter, Permit};
@@ -11,7 +15,18 @@ pub(crate) struct Pause {
     changes: Watermark,
     /// The value of `changes` during the last pause that was overdue.
     overdue: Watermark,
+    /// Odd while the jobs are suspended.
+    suspensions: Watermark,
     writes: Limiter,
+}
+
+/// Suspends the [jobs](Pause::run_job) until it is dropped.
+pub(crate) struct SuspendedJobs<'a>(&'a Watermark);
+
+impl Drop for SuspendedJobs<'_> {
+    fn drop(&mut self) {
+        self.0.raise_to(self.0.reached().next_multiple_of(2));
+    }
 }
 
 impl Pause {
@@ -19,6 +34,7 @@ impl Pause {
         Self {
             changes: Watermark::default(),
             overdue: Watermark::default(),
+            suspensions: Watermark::default(),
             writes: Limiter::new(usize::MAX),
         }
     }
@@ -58,6 +74,30 @@ impl Pause {
     pub(crate) fn is_overdue(&self) -> bool {
         let (signal, target) = self.overdue_signal();
         signal.reached() >= target
+    }
+
+    /// Keeps the log at the end that the successor receives. The former leader would have to truncate
+    /// a later record, and some truncations restart the broker.
+    pub(crate) fn suspend_jobs(&self) -> SuspendedJobs<'_> {
+        self.suspensions.raise_to(self.suspensions.reached() | 1);
+        SuspendedJobs(&self.suspensions)
+    }
+
+    /// Runs background work that appends to the log. It is not polled while the jobs are suspended,
+    /// so it cannot append after any of its waits.
+    pub(crate) fn run_job<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<F> {
+        let suspensions = self.suspensions.clone();
+        let mut job = Box::pin(job);
+        let mut resumed = None;
+        poll_fn(move |context| {
+            while !suspensions.reached().is_multiple_of(2) {
+                runtime::sometimes!("broker: a job waited for a leadership transfer");
+                let wait = || suspensions.wait(suspensions.reached().next_multiple_of(2));
+                let _ = ready!(Pin::new(resumed.get_or_insert_with(wait)).poll(context));
+                resumed = None;
+            }
+            job.as_mut().poll(context)
+        })
     }
 
     /// Counts a request that may append to the log, until the result is dropped.

@@ -555,13 +555,18 @@ impl StateLog {
             loop {
                 self.queued.notified().await;
                 self.clock.sleep(WRITE_DELAY).await;
-                if let Err(error) = self.append_through(self.last()).await {
+                if let Err(error) = self.append_queued().await {
                     tracing::debug!(%error, "failed to append state changes; retrying");
                     self.queued.notify_one();
                 }
             }
         };
         let (Either::Left(()) | Either::Right(())) = race(self.draining.stopped(), writing).await;
+    }
+
+    /// Appends the queued changes and the queued progress, for which no ticket exists.
+    pub(crate) async fn append_queued(&self) -> Result<(), AppendError> {
+        self.append_through(self.last()).await
     }
 
     /// Appends the queued changes if `ticket` is among them, waiting for a segment if necessary.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ha::{Election, Ha};
 use runtime::sync::{Either, race};
 
+use crate::base::pause::SuspendedJobs;
 use crate::commit::{Exemption, Written};
 use crate::handlers::context::{Context, Leader};
 
@@ -88,7 +89,7 @@ pub(crate) async fn pause_for_transfers(leader: Arc<Leader>) {
             }
             leader.pause.begin();
             let reelected = async {
-                complete_writes(&leader).await;
+                let _suspended = complete_writes(&leader).await;
                 election.report_pause(Some(term));
                 while ha.leader_term() == Some(term) {
                     leader.clock.sleep(POLL_INTERVAL).await;
@@ -103,8 +104,8 @@ pub(crate) async fn pause_for_transfers(leader: Arc<Leader>) {
     let (Either::Left(()) | Either::Right(())) = race(leader.draining.stopped(), pausing).await;
 }
 
-/// Waits until a quorum has everything that this leader's clients have written.
-async fn complete_writes(leader: &Leader) {
+/// Waits until a quorum has everything that this leader's clients have written, and suspends its jobs.
+async fn complete_writes(leader: &Leader) -> SuspendedJobs<'_> {
     let overdue_at = leader.clock.monotonic() + BUCKET_WAIT_MAX;
     loop {
         // The first interval covers the socket reads that other threads are still appending.
@@ -117,8 +118,11 @@ async fn complete_writes(leader: &Leader) {
         }
     }
     // A failure also reaches the requests, and must not prevent the transfer.
+    let _ = leader.log.append_queued().await;
     let _ = leader.log.catch_up().await;
+    let suspended = leader.pause.suspend_jobs();
     if let Ok(messages) = Written::up_to(leader.store.appended().reached()).wait(leader).await {
         messages.accept_unreplicated(Exemption::NoClientWaits);
     }
+    suspended
 }

@@ -102,7 +102,7 @@ pub(crate) async fn verify_state(cx: Arc<Context>) {
     tokio::select! {
         biased;
         () = cx.draining.stopped() => {}
-        () = appending => {}
+        () = cx.pause.run_job(appending) => {}
         () = gaps::watch(&cx.snapshots, ha) => {}
     }
 }
@@ -141,7 +141,7 @@ pub(crate) async fn write_snapshots(cx: Arc<Context>) {
             if log.last() > before && cx.tables.topic(message::topic::TRANS_HALF).is_some() {
                 // Include the progress, because RocketMQ reads only the snapshot. After a timeout,
                 // the next snapshot includes it.
-                let applied = race(cx.draining.stopped(), log.catch_up());
+                let applied = race(cx.draining.stopped(), cx.pause.run_job(log.catch_up()));
                 let Either::Right(_) = applied.await else { return };
             }
         }

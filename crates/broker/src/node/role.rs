@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use ha::{Election, Ha, ReplicaState};
 use protocol::body::KvTable;
 use runtime::sync::{Mutex, Stop};
-use runtime::{Runtime, Task};
+use runtime::{Boxed, Runtime, Task};
 use store::{ReplicationMode, Store, StoreConfig};
 
 use crate::base::pause::Pause;
@@ -200,7 +200,12 @@ impl RunningRole {
     /// Starts the background tasks, including the registration with the name servers.
     pub(crate) fn start_jobs(&mut self, runtime: &Runtime, client: &remoting::Client) {
         let (tasks, cx, jobs) = (&runtime.tasks, &self.cx, &mut self.jobs);
-        jobs.push(tasks.spawn("broker.lost_tail", jobs::record_lost_tail(cx.clone())));
+        let spawn_appending =
+            |name, job: Boxed<'static, ()>| tasks.spawn(name, cx.pause.run_job(job));
+        jobs.push(spawn_appending(
+            "broker.lost_tail",
+            Box::pin(jobs::record_lost_tail(cx.clone())),
+        ));
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
         jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
@@ -211,31 +216,58 @@ impl RunningRole {
         jobs.push(tasks.spawn("broker.file_history", file_history::save(Replica::clone(cx))));
         jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
-        jobs.push(tasks.spawn("broker.overrides", jobs::write_overrides(cx.clone())));
+        jobs.push(spawn_appending("broker.overrides", Box::pin(jobs::write_overrides(cx.clone()))));
         if let Some(leader) = cx.as_leader() {
-            jobs.push(tasks.spawn("broker.state", jobs::write_changes(leader.clone())));
-            jobs.push(tasks.spawn("broker.version", jobs::record_version(leader.clone())));
-            jobs.push(tasks.spawn("broker.delay", jobs::deliver_delayed(leader.clone())));
-            jobs.push(tasks.spawn("broker.transactions", jobs::check_transactions(leader.clone())));
-            jobs.push(tasks.spawn("broker.retention", jobs::lead_retention(leader.clone())));
-            jobs.push(tasks.spawn("broker.catch_up", jobs::transfer_deferred(leader.clone())));
+            jobs.push(spawn_appending(
+                "broker.state",
+                Box::pin(jobs::write_changes(leader.clone())),
+            ));
+            jobs.push(spawn_appending(
+                "broker.version",
+                Box::pin(jobs::record_version(leader.clone())),
+            ));
+            jobs.push(spawn_appending(
+                "broker.delay",
+                Box::pin(jobs::deliver_delayed(leader.clone())),
+            ));
+            jobs.push(spawn_appending(
+                "broker.transactions",
+                Box::pin(jobs::check_transactions(leader.clone())),
+            ));
+            jobs.push(spawn_appending(
+                "broker.retention",
+                Box::pin(jobs::lead_retention(leader.clone())),
+            ));
+            jobs.push(spawn_appending(
+                "broker.catch_up",
+                Box::pin(jobs::transfer_deferred(leader.clone())),
+            ));
             let progress = jobs::record_delay_progress(leader.clone());
-            jobs.push(tasks.spawn("broker.delay_progress", progress));
+            jobs.push(spawn_appending("broker.delay_progress", Box::pin(progress)));
         }
         if let Some(leader) = cx.as_leader().filter(|_| cx.config().peers.is_some()) {
             jobs.push(tasks.spawn("broker.transfer", drain::pause_for_transfers(leader.clone())));
         }
         if let Some(leader) = cx.as_leader().filter(|_| cx.tier.is_some()) {
-            jobs.push(tasks.spawn("broker.backup", jobs::back_up(cx.clone(), leader.clone())));
+            jobs.push(spawn_appending(
+                "broker.backup",
+                Box::pin(jobs::back_up(cx.clone(), leader.clone())),
+            ));
         }
         if cx.is_leader() && !cx.machine.retired_topics.is_empty() {
-            jobs.push(tasks.spawn("broker.retired", jobs::restore_retired_topics(cx.clone())));
+            jobs.push(spawn_appending(
+                "broker.retired",
+                Box::pin(jobs::restore_retired_topics(cx.clone())),
+            ));
         }
         if let Some(chaos) = cx.shared.chaos.as_ref().filter(|_| cx.is_leader()) {
             chaos.set_leader(Arc::<Context>::downgrade(cx), cx.clock.clone());
         }
         if cx.shared.access.is_some() {
-            jobs.push(tasks.spawn("broker.accounts", jobs::reload_accounts(cx.clone())));
+            jobs.push(spawn_appending(
+                "broker.accounts",
+                Box::pin(jobs::reload_accounts(cx.clone())),
+            ));
         }
         let discovery = discovery::run(runtime.clone(), cx.registrar.clone(), client.clone());
         jobs.push(tasks.spawn("broker.discovery", discovery));

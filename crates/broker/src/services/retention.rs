@@ -29,6 +29,8 @@ const SLAVE_WAIT_MAX: Duration = Duration::from_secs(600);
 /// The interval and the number of the checks of the slaves' progress in one pass.
 const SLAVE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SLAVE_POLLS: u32 = 50;
+/// The reason why a step is abandoned at the end of the role.
+const NO_LONGER_LEADER: &str = "this broker is no longer the leader";
 
 /// Performs the steps that precede the deletion of a segment.
 pub(crate) struct Retention {
@@ -90,8 +92,8 @@ impl Retention {
     async fn bounded(&self, step: impl Future<Output = Result<(), Refusal>>) -> Result<(), String> {
         tokio::select! {
             biased;
-            () = self.draining.stopped() => Err("this broker is no longer the leader".into()),
-            done = step => done.map_err(|refusal| refusal.remark),
+            () = self.draining.stopped() => Err(NO_LONGER_LEADER.into()),
+            done = self.pause.run_job(step) => done.map_err(|refusal| refusal.remark),
             () = self.clock.sleep(self.ack_timeout()) => Err("timed out waiting for a commit".into()),
         }
     }
@@ -143,7 +145,11 @@ impl RetentionLeader for Retention {
         });
         Box::pin(async move {
             match &self.packer {
-                Some(packer) => packer.approve_release(to).await?,
+                Some(packer) => tokio::select! {
+                    biased;
+                    () = self.draining.stopped() => return Err(NO_LONGER_LEADER.into()),
+                    approved = packer.approve_release(to) => approved?,
+                },
                 None if self.state().tier.segments.is_empty()
                     && self.missing_tier_url().is_none() => {}
                 None => return Err("tierUrl is not set, although the store has a tier".into()),

@@ -1,5 +1,7 @@
 //! Leadership transfers and shutdowns that clients do not notice.
 
+use std::time::Duration;
+
 use broker::{Broker, BrokerConfig, Role, Supervisor};
 use protocol::body::{GetConsumerListByGroupResponseBody, TopicRouteData};
 use protocol::header::{
@@ -7,12 +9,12 @@ use protocol::header::{
     PullMessageRequestHeader, PullMessageResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use runtime::sync::Stop;
+use runtime::sync::{Either, Stop, race};
 
 use crate::failover::{Cluster, run};
 use crate::members::heartbeat;
 use crate::pop;
-use crate::scene::{Pulled, SECOND, TOPIC, header_of, pull_header};
+use crate::scene::{Pulled, SECOND, TOPIC, header_of, pull_header, send_header, send_request};
 
 #[derive(Clone, Default)]
 struct Signals {
@@ -118,6 +120,28 @@ fn a_transfer_fails_no_send_and_followers_guide_outdated_consumers() {
             let header: PullMessageResponseHeader = header_of(&pull(&cluster, 2, sys_flag).await);
             assert_eq!((header.suggest_which_broker_id, header.next_begin_offset), (suggested, 0));
         }
+    });
+}
+
+#[test]
+fn a_leader_delivers_no_delayed_message_after_its_successor_has_the_log() {
+    run(3, async |cluster| {
+        start_group(&cluster, 0).await;
+        let clock = cluster.control.runtime(&cluster.node(0)).clock;
+        let first_due_ms = clock.now_ms() + 30_000;
+        for due_ms in first_due_ms..first_due_ms + 300 {
+            let header = send_header(&format!("TIMER_DELIVER_MS\u{1}{due_ms}"));
+            let code = cluster.code(0, send_request(&header, "delayed")).await;
+            assert_eq!(code, Some(ResponseCode::SUCCESS));
+        }
+        cluster.control.sleep(Duration::from_millis(first_due_ms - clock.now_ms())).await;
+        let truncated =
+            cluster.control.probe_reached("store: the log was truncated without a restart", 1);
+        let transferred = race(truncated, cluster.promote(1)).await;
+        assert!(matches!(transferred, Either::Right(())), "the former leader had a longer log");
+        assert!(cluster.status(1).await.leads);
+        let header: PullMessageResponseHeader = header_of(&pull(&cluster, 1, 4).await);
+        assert_eq!(header.max_offset, 301);
     });
 }
 
