@@ -8,12 +8,15 @@ use bytes::BytesMut;
 use protocol::RemotingCommand;
 use protocol::frame::next_frame;
 use remoting::proxy_protocol;
+use runtime::sync::{Either, race};
 use runtime::{Net, Runtime, Stream};
 use tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The time limit for a connection, including its TLS handshake.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval between the attempts that accompany an unanswered attempt to connect.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// The header of the gateway's own requests.
 const OWN_HEADER: &str = "PROXY UNKNOWN\r\n";
 
@@ -71,9 +74,29 @@ impl Dialer {
         result.map_err(|_| QueryError::Unreachable(io::ErrorKind::TimedOut.into()))?
     }
 
+    /// Connects and sends `header`. A machine that was off does not answer an earlier attempt, so later
+    /// attempts replace each other. The first attempt remains, because the network may only be slow.
     async fn open(&self, broker: &str, header: &str) -> io::Result<Stream> {
         let net = self.with_tls(proxy_protocol::sending(self.runtime.clone(), header).net);
-        net.connect(broker, CONNECT_TIMEOUT).await
+        let clock = &self.runtime.clock;
+        let later = async {
+            let mut next_at = clock.monotonic() + ATTEMPT_INTERVAL;
+            loop {
+                clock.sleep_until(next_at).await;
+                next_at = clock.monotonic() + ATTEMPT_INTERVAL;
+                match clock.timeout_at(next_at, net.connect(broker, CONNECT_TIMEOUT)).await {
+                    Ok(Ok(stream)) => return Ok(stream),
+                    Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                        return Err(error);
+                    }
+                    // A local error, such as a lack of file descriptors, must not end the first attempt.
+                    Ok(Err(_)) | Err(_) => {}
+                }
+            }
+        };
+        let first = net.connect(broker, CONNECT_TIMEOUT);
+        let (Either::Left(result) | Either::Right(result)) = race(first, later).await;
+        result
     }
 }
 

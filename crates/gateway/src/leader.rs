@@ -111,7 +111,7 @@ impl Selector<'_> {
         *self.port.target.lock() = Some(address.to_owned());
         *self.port.health.lock() = None;
         self.port.selections.fetch_add(1, Relaxed);
-        self.port.notify_connections();
+        self.port.changes.raise_to(self.port.changes.reached() + 1);
     }
 
     /// Returns the leader, or `None` if the current target should stay selected.
@@ -169,10 +169,6 @@ impl Selector<'_> {
         let previous = self.health.replace(health);
         self.probed_failures = failures;
         self.probed_at = now;
-        if previous == Some(Health::Unreachable) && health == Health::Reachable {
-            // An attempt that began while the machine was off would wait for its whole timeout.
-            self.port.notify_connections();
-        }
         let keeps_failing =
             health != Health::Reachable && previous.is_some_and(|last| last != Health::Reachable);
         match health {

@@ -27,7 +27,7 @@ pub(crate) struct Port {
     pub(crate) attempted: Stop,
     /// The address of the replica that serves this port's clients.
     pub(crate) target: Mutex<Option<String>>,
-    /// Advances when `target` changes or becomes reachable again. It is closed when the gateway stops.
+    /// Advances when `target` changes. It is closed when the gateway stops.
     pub(crate) changes: Watermark,
     /// Counts the changes of `target`.
     pub(crate) selections: AtomicU64,
@@ -44,11 +44,6 @@ pub(crate) struct Port {
 impl Port {
     pub(crate) fn target(&self) -> Option<String> {
         self.target.lock().clone()
-    }
-
-    /// Makes each connection read the target, and repeat a pending attempt to connect.
-    pub(crate) fn notify_connections(&self) {
-        self.changes.raise_to(self.changes.reached() + 1);
     }
 
     pub(crate) fn health(&self) -> Option<Health> {
