@@ -1,10 +1,13 @@
 //! The predicate for fault-free periods, on which time limits and the freshness of reads depend.
 
 use crate::ledger::{Entry, Fault};
+use crate::outcome::Class;
 use crate::world::{SETTLE_MS, World};
 
 /// How long a client may use a route to a former leader, in ms.
 const ROUTE_MS: u64 = 60_000;
+/// The maximum time from the start of the last failed send to the end of its finding, in ms.
+const FAILURE_MEMORY_MS: u64 = 15_000;
 
 /// A class of faults. Retention by age belongs to none.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +75,15 @@ impl World<'_> {
         has_run
             && self.is_fault_free(Faults::All, (start_ms, to_ms))
             && !shutdowns_ms.any(|at_ms| (start_ms..=to_ms).contains(at_ms))
+    }
+
+    /// Returns true if `hotfire chaos` can have failed a send to `topic` during `period`, or so shortly
+    /// before it that the broker remembers the failure.
+    pub(crate) fn has_injected_failure(&self, topic: &str, (from_ms, to_ms): (u64, u64)) -> bool {
+        let period = from_ms.saturating_sub(FAILURE_MEMORY_MS)..=to_ms;
+        let mut sends = self.history.all_sent().filter(|sent| sent.topic == topic);
+        self.ledger.has_chaos
+            && sends.any(|sent| period.contains(&sent.started_ms) && sent.class() != Class::Ok)
     }
 
     /// Returns true if only the leader of `broker_name` can have responded during `request`.

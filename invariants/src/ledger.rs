@@ -269,6 +269,14 @@ pub(crate) struct Detachment {
     pub(crate) period: (u64, u64),
 }
 
+/// The replacement of a store with a copy. Both times are in ms of true time.
+#[derive(Clone, Debug)]
+pub(crate) struct Restore {
+    pub(crate) node: String,
+    pub(crate) copied_ms: u64,
+    pub(crate) at_ms: u64,
+}
+
 /// One entry of the fault log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
@@ -324,12 +332,13 @@ pub struct Ledger {
     pub(crate) full_disks: Vec<(String, u64)>,
     /// The brokers' `duplicateSendWindow`, if it is set.
     pub(crate) duplicate_window_ms: Option<u64>,
+    /// Whether the brokers fail sends on purpose, as in `hotfire chaos`. Those faults have no entries.
+    pub(crate) has_chaos: bool,
     /// The nodes and true times at which disk usage was at or above the level of a warning.
     pub(crate) filling_disks: Vec<(String, u64)>,
     /// The node and the path of each file that a fault has removed.
     pub(crate) lost_files: Vec<(String, String)>,
-    /// The nodes and true times at which a store was replaced by a copy.
-    pub(crate) restores: Vec<(String, u64)>,
+    pub(crate) restores: Vec<Restore>,
     /// The nodes and true times at which a server completed its startup, which ends its downtime.
     pub(crate) startups: Vec<(String, u64)>,
     pub(crate) detachments: Vec<Detachment>,
@@ -439,7 +448,9 @@ impl Ledger {
     /// set-aside records are not replicated.
     pub fn may_have_lost_set_aside(&self, node: &str, from_ms: u64) -> bool {
         let mut later = self.of(node).filter(|entry| entry.ends_ms() >= from_ms);
-        let mut others = self.full_disks.iter().chain(&self.restores);
+        let full_disks = self.full_disks.iter().map(|(other, at_ms)| (other, at_ms));
+        let restores = self.restores.iter().map(|restore| (&restore.node, &restore.at_ms));
+        let mut others = full_disks.chain(restores);
         later.any(|entry| matches!(entry.fault, Fault::DiskLost | Fault::NoSpace))
             // A repair restores only the log.
             || self.of(node).any(|entry| entry.fault.is_log_damage())

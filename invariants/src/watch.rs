@@ -10,7 +10,7 @@ use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
-use crate::ledger::{Adoption, Detachment, Fault, Ledger, Release};
+use crate::ledger::{Adoption, Detachment, Fault, Ledger, Release, Restore};
 use crate::model::{self, LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::site_events::Sites;
@@ -118,6 +118,11 @@ impl Watch {
         self.ledger.duplicate_window_ms = (window_ms > 0).then_some(window_ms);
     }
 
+    /// Sets whether the brokers inject the faults of `hotfire chaos`.
+    pub fn inject_chaos(&mut self, has_chaos: bool) {
+        self.ledger.has_chaos = has_chaos;
+    }
+
     /// Records that the disk of `node` is full enough for a warning at `at_ms` of true time.
     pub fn disk_is_filling(&mut self, at_ms: u64, node: &str) {
         self.ledger.filling_disks.push((node.to_owned(), at_ms));
@@ -133,9 +138,9 @@ impl Watch {
         self.ledger.lost_files.push((node.to_owned(), path.to_owned()));
     }
 
-    /// Records that an operator has replaced the store of `node` with a complete copy.
-    pub fn restored(&mut self, node: &str, at_ms: u64) {
-        self.ledger.restores.push((node.to_owned(), at_ms));
+    /// Records that an operator has replaced the store of `node` with a complete copy from `copied_ms`.
+    pub fn restored(&mut self, node: &str, copied_ms: u64, at_ms: u64) {
+        self.ledger.restores.push(Restore { node: node.to_owned(), copied_ms, at_ms });
     }
 
     /// Records that the server on `node` completed its startup at `at_ms`.

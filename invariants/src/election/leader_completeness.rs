@@ -12,8 +12,6 @@ pub(crate) struct LeaderCompleteness {
     seen: BTreeMap<String, Vec<(Standing, usize)>>,
     /// The nodes and the epochs of those states.
     epochs: BTreeSet<(String, u64)>,
-    /// The epochs that each replica has reported only while it was detached.
-    detached_epochs: BTreeSet<(String, u64)>,
 }
 
 /// The number of terms that only a takeover skips. ST2 checks what a takeover must keep.
@@ -38,19 +36,14 @@ impl Invariant for LeaderCompleteness {
         // A detached replica must begin its own epoch, which is not a term of its group.
         let epoch = (node.clone(), standing.round);
         let seen = self.seen.entry(broker.clone()).or_default();
-        let is_detached = |at_ms| model.log(broker).is_detached(node, at_ms);
-        // A backup of a detached replica brings that epoch back.
-        let is_restored = model.ledger.restores.iter().any(|(restored, at_ms)| {
-            restored == node
-                && *at_ms <= event.at_ms
-                && (is_detached(*at_ms) || self.detached_epochs.contains(&epoch))
-        });
+        let log = model.log(broker);
+        let is_detached = log.is_detached(node, event.at_ms);
+        let is_restored = log.has_restored_detachment(node, event.at_ms);
         let is_term = standing.leads
             || seen
                 .iter()
                 .any(|(other, _)| (other.round, other.start) == (standing.round, standing.start));
-        if !self.epochs.contains(&epoch) && (is_detached(event.at_ms) || is_restored && !is_term) {
-            self.detached_epochs.insert(epoch);
+        if !self.epochs.contains(&epoch) && (is_detached || is_restored && !is_term) {
             return;
         }
         self.epochs.insert(epoch);

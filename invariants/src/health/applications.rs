@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::samples::Sample;
-use crate::history::{CANARY_GROUP, CANARY_TOPIC, Finding, Kind, Sent};
+use crate::history::{CANARY_GROUP, CANARY_TOPIC, Kind, Sent};
 use crate::outcome::Class;
 use crate::prelude::*;
 
@@ -15,8 +15,6 @@ use crate::prelude::*;
 const LAG_MIN: u64 = 50;
 /// The maximum delay until a consumer commits its offset, in ms.
 const COMMIT_MS: u64 = 10_000;
-/// The maximum time from the start of the last failed send to the end of its finding, in ms.
-const FAILURE_MEMORY_MS: u64 = 15_000;
 
 /// Returns false if the history shows that no send to `topic` was rejected before the end of the check.
 pub(super) fn may_have_rejections(model: &Model<'_>, sample: &Sample<'_>, topic: &str) -> bool {
@@ -24,19 +22,6 @@ pub(super) fn may_have_rejections(model: &Model<'_>, sample: &Sample<'_>, topic:
     let is_rejected =
         |sent: &&Sent| sent.started_ms <= sample.to_ms && sent.class() == Class::Rejected;
     topic != CANARY_TOPIC && (sends.is_empty() || sends.iter().any(is_rejected))
-}
-
-/// Returns true if `finding` names a fault of `hotfire chaos`, and a send to its topic failed
-/// shortly before the end of the check. The fault log omits such faults.
-pub(super) fn has_injected_failures(
-    model: &Model<'_>,
-    sample: &Sample<'_>,
-    finding: &Finding,
-) -> bool {
-    let mut sends = model.history.all_sent().filter(|sent| sent.topic == finding.name);
-    let period = sample.from_ms.saturating_sub(FAILURE_MEMORY_MS)..=sample.to_ms;
-    finding.detail.contains("hotfire chaos injected")
-        && sends.any(|sent| period.contains(&sent.started_ms) && sent.class() != Class::Ok)
 }
 
 /// Returns false if the history shows that `group` had a small lag in every queue during the check.

@@ -1,6 +1,6 @@
 //! HC1: the cluster check finds no problem in a healthy cluster.
 
-use super::applications::{has_injected_failures, may_have_large_lag, may_have_rejections};
+use super::applications::{may_have_large_lag, may_have_rejections};
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
 use crate::history::{CANARY_GROUP, Finding};
@@ -73,7 +73,10 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
                 "sends-rejected" | "topic-missing" => {
                     may_have_rejections(model, sample, &finding.name)
                 }
-                "sends-failing" => has_injected_failures(model, sample, finding),
+                "sends-failing" => {
+                    model.has_injected_failure(&finding.name, (sample.from_ms, sample.to_ms))
+                        && finding.detail.contains("hotfire chaos injected")
+                }
                 "queue-overloaded" => may_have_large_lag(model, sample, &finding.name),
                 _ => false,
             };

@@ -197,6 +197,16 @@ impl<'a> Log<'a> {
         detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
     }
 
+    /// Returns true if a restore before `at_ms` can have brought back an epoch that `node` began as a
+    /// single broker.
+    pub(crate) fn has_restored_detachment(&self, node: &str, at_ms: u64) -> bool {
+        let mut restores = self.ledger.restores.iter().filter(|restore| restore.node == node);
+        restores.any(|restore| {
+            let times = [restore.copied_ms, restore.at_ms];
+            restore.at_ms <= at_ms && times.iter().any(|time| self.is_detached(node, *time))
+        })
+    }
+
     /// Returns the log offsets at which other logs have left `path`: those of detached replicas,
     /// and those of a pair's masters whose epoch is later than the one that `path` continues.
     pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {

@@ -11,7 +11,7 @@
 //! replica that ran as a single broker.
 
 use super::tree::Written;
-use crate::ledger::{Detachment, Entry, Fault, Ledger};
+use crate::ledger::{Detachment, Entry, Fault, Ledger, Restore};
 use crate::promise::{Broker, Flush, Replication};
 
 /// The time from the first records of a leader until the fault log shows its role, in ms.
@@ -208,8 +208,8 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
             Fault::PowerLoss => is_async,
             other => other.is_disk_error() || other.damage().is_some(),
         };
-        let is_restore = |(node, from_ms): &(String, u64)| {
-            *node == replica.node && is_recent((*from_ms, *from_ms))
+        let is_restore = |restore: &Restore| {
+            restore.node == replica.node && is_recent((restore.at_ms, restore.at_ms))
         };
         let is_detachment = |detachment: &Detachment| {
             detachment.node == replica.node && is_recent(detachment.period)

@@ -229,9 +229,9 @@ impl Observer {
         self.watch.lost_file(node, path);
     }
 
-    /// Records that the store of `node` was replaced with a copy.
-    pub(crate) fn restored(&mut self, node: &str) {
-        self.watch.restored(node, self.control.now_true_ms());
+    /// Records that the store of `node` was replaced with a copy from `copied_ms` of true time.
+    pub(crate) fn restored(&mut self, node: &str, copied_ms: u64) {
+        self.watch.restored(node, copied_ms, self.control.now_true_ms());
     }
 
     /// Records that the server on `node` has completed its startup.

@@ -110,6 +110,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
     watch.locate_namesrvs(plan.namesrv_hosts());
     watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
     watch.deduplicate(brokers.first().map_or(0, |it| it.1.duplicate_window_ms));
+    watch.inject_chaos(plan.chaos.is_some());
     watch.keep_unconsumed(plan.has(sim_capsule::Feature::KeepUnconsumed));
     // All brokers of a run have the same retention policy.
     let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();

@@ -129,7 +129,7 @@ impl Director {
             let mut files = self.control.disk_image(&member).cache;
             // Earlier versions required the operator to delete the election file.
             files.retain(|path, _| strike.place == 2 || !path.contains(ELECTION));
-            self.copy_files(&member, &files);
+            self.copy_files(&member, &files, self.control.now_true_ms());
             self.ended_for(&member, Duration::from_millis(500));
         }
         for member in self.group_of(&strike.node) {
@@ -137,9 +137,9 @@ impl Director {
         }
     }
 
-    /// Replaces the disk's contents with new copies of `files`.
-    pub(super) fn copy_files(&mut self, node: &Node, files: &DiskImage) {
-        self.observer.restored(node.name());
+    /// Replaces the disk's contents with new copies of `files`, which were read at `copied_ms`.
+    pub(super) fn copy_files(&mut self, node: &Node, files: &DiskImage, copied_ms: u64) {
+        self.observer.restored(node.name(), copied_ms);
         wiped_disk::wipe(&self.control, node);
         for (path, bytes) in files {
             self.control.lay_file(node, path, bytes).expect("the path comes from this disk");

@@ -60,13 +60,20 @@ pub(crate) struct Client {
     pub(crate) index: usize,
 }
 
+/// The copy of one node's disk.
+struct Backup {
+    files: DiskImages,
+    identities: BTreeMap<String, u64>,
+    /// The true time of the copy.
+    copied_ms: u64,
+}
+
 /// The state of multi-step faults that are in progress.
 #[derive(Default)]
 struct Operations {
     /// The accounts whose edit was lost with the history of its broker before it was replicated.
     lost_edits: Vec<String>,
-    /// The files of each backup, and their identities.
-    backups: BTreeMap<Node, (DiskImages, BTreeMap<String, u64>)>,
+    backups: BTreeMap<Node, Backup>,
     /// The time until which a member that was restored from a disk snapshot needs all of its peers.
     snapshot_until: Duration,
     /// The replicas of a group whose first replica still runs as a single broker.

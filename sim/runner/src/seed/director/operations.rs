@@ -15,7 +15,7 @@ use workloads::scenario::NemesisKind;
 
 use super::super::bit_rot;
 use super::super::servers::{self, News, Role, Server};
-use super::{Director, Operations, Step};
+use super::{Backup, Director, Operations, Step};
 
 /// The downtime of a group that restarts as a whole.
 pub(super) const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
@@ -200,7 +200,11 @@ impl Director {
         }
         for node in self.group_of(&strike.node) {
             self.log(&node, "is backed up");
-            let backup = (self.control.disk_image(&node), self.control.file_identities(&node));
+            let backup = Backup {
+                files: self.control.disk_image(&node),
+                identities: self.control.file_identities(&node),
+                copied_ms: self.control.now_true_ms(),
+            };
             self.operations.backups.insert(node, backup);
         }
         let mut kill =
@@ -225,7 +229,7 @@ impl Director {
     pub(super) fn restore(&mut self, strike: &Strike) {
         let leader = self.leader_beside(&strike.node).filter(|_| strike.at_leader).cloned();
         let Some(node) = leader.or_else(|| self.control.find(&strike.node)) else { return };
-        let Some((backup, identities)) = self.operations.backups.remove(&node) else { return };
+        let Some(backup) = self.operations.backups.remove(&node) else { return };
         let resolved = Strike::new(strike.at, strike.kind, node.name().to_owned(), strike.lasts);
         if self.keeps_budget && !self.admits(&resolved) {
             return;
@@ -233,7 +237,8 @@ impl Director {
         // The manual replaces a lost master by a promotion instead of a restore.
         if self.has_static_role(&node) {
             let current = self.control.disk_image(&node).cache;
-            if self.starts_as_master(&node, &backup.cache) || self.starts_as_master(&node, &current)
+            if self.starts_as_master(&node, &backup.files.cache)
+                || self.starts_as_master(&node, &current)
             {
                 return;
             }
@@ -254,10 +259,10 @@ impl Director {
                 self.ended_for(&member, RESTART_DOWNTIME);
             }
         }
-        self.copy_files(&node, &backup.cache);
+        self.copy_files(&node, &backup.files.cache, backup.copied_ms);
         if is_snapshot {
             self.observer.count("restore_snapshot");
-            self.control.set_file_identities(&node, &identities);
+            self.control.set_file_identities(&node, &backup.identities);
             self.operations.snapshot_until = self.control.elapsed() + RECOGNITION_TIME;
         }
         self.observer.fault(node.name(), Fault::DiskLost);
