@@ -200,12 +200,7 @@ pub async fn read_back(
     let deadline = stage.runtime.clock.monotonic() + limit;
     let mut stuck = Vec::new();
     for topic in topics {
-        let mut listed = queues(&puller, topic).await;
-        while listed.is_err() && stage.runtime.clock.monotonic() < deadline {
-            stage.runtime.clock.sleep(POLL_INTERVAL).await;
-            listed = queues(&puller, topic).await;
-        }
-        match listed {
+        match queues(&puller, topic).await {
             Err(error) => stuck.push(question(topic, &error)),
             Ok(queues) => {
                 for queue in queues {

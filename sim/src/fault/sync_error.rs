@@ -17,6 +17,11 @@ pub fn next(control: &Control, node: &Node, count: u32) {
     control.env().record(node, "sync-errors-due", [u64::from(count), 0], format_args!(""));
 }
 
+/// Cancels the failures of [`next`] that no fsync has met yet.
+pub fn cancel(control: &Control, node: &Node) {
+    control.disk(node).configure(|settings| settings.sync_errors_due = 0);
+}
+
 /// Sets the probability (0 to 1) that background writeback of a file fails. The affected pages are
 /// lost, and the file's next fsync reports the error once.
 pub fn in_background(control: &Control, node: &Node, chance: f64) {

@@ -178,9 +178,16 @@ async fn settle(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
         let started_ms = director.control.now_true_ms();
         await_slow_operations(director, limit).await;
         converge(director, plan, limit).await?;
-        // A failed fsync from before the heal can still end a broker.
+        // An fsync error from before the heal can still end a broker, but the final read needs all brokers.
+        for server in director.servers() {
+            if !director.control.has_foreign_disk(&server.node) {
+                sim::fault::sync_error::cancel(&director.control, &server.node);
+            }
+        }
+        director.observer.catch_up();
+        let is_failure = |fault: &Fault| matches!(fault, Fault::GaveUp | Fault::SyncError { .. });
         let mut entries = director.observer.watch().ledger().entries().iter();
-        if !entries.any(|entry| entry.at_ms >= started_ms && entry.fault == Fault::GaveUp) {
+        if !entries.any(|entry| entry.at_ms >= started_ms && is_failure(&entry.fault)) {
             return Ok(());
         }
         if !director.run_for(limit, Director::all_up).await {
