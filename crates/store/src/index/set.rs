@@ -119,6 +119,19 @@ impl Index {
         if self.is_enabled() { self.state.lock().mark() } else { IndexMark::default() }
     }
 
+    /// Returns the part of `saved` that still holds for an index that has just been opened. Without
+    /// this, the checkpoint would cover rebuilt files before they are durable: their end times are
+    /// old, and so are their names if the clock has stepped back.
+    pub(crate) fn remaining(&self, saved: IndexMark) -> IndexMark {
+        let state = self.state.lock();
+        if !self.is_enabled() || (saved.count > 0 && saved.file == state.mark().file) {
+            return saved;
+        }
+        let last_full = state.full.values().next_back();
+        let kept_until_ms = last_full.map_or(0, |full| full.header.end_timestamp);
+        IndexMark { timestamp: saved.timestamp.min(kept_until_ms), ..IndexMark::default() }
+    }
+
     /// Closes the active file and creates a new one.
     async fn roll(&self, shape: Shape) -> io::Result<()> {
         let (last, has_directory) = {

@@ -142,7 +142,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     log.note_scanned_from(restored.filled_to);
     check_recovered(&log, &restored.queues, &start, from..end);
     let store_timestamp = times.physic.min(times.logics);
-    update_checkpoint(context, &start, &restored, store_timestamp, &newest).await?;
+    update_checkpoint(context, &start, (&restored, &index), store_timestamp, &newest).await?;
     let RestoredQueues { queues, deleted, queue_entries, filled_to, .. } = restored;
     let queues = Arc::new(queues);
     let index = Arc::new(index);
@@ -224,7 +224,6 @@ struct RestoredQueues {
     queue_entries: u64,
     /// The log offset up to which the queues have all entries.
     filled_to: u64,
-    was_rebuilding: bool,
     /// A log offset that the entries prove to have been committed.
     dispatched: Option<u64>,
 }
@@ -375,7 +374,7 @@ async fn restore_queues(
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { checkpointed } else { first };
     let dispatched = log_view.dispatched.take().map(|offset| offset.into_inner());
-    Ok(RestoredQueues { queues, deleted, queue_entries, filled_to, was_rebuilding, dispatched })
+    Ok(RestoredQueues { queues, deleted, queue_entries, filled_to, dispatched })
 }
 
 /// Performs step 4 of [`recover`].
@@ -499,12 +498,12 @@ fn check_recovered(log: &CommitLog, queues: &Queues, start: &Start, undispatched
 async fn update_checkpoint(
     RecoveryContext { disk, layout, .. }: &RecoveryContext,
     start: &Start,
-    restored: &RestoredQueues,
+    (restored, index): (&RestoredQueues, &Index),
     store_timestamp: u64,
     newest: &[NewestMessage],
 ) -> Result<(), OpenError> {
     let Start { checkpoint, is_truncated, times, checkpointed, .. } = *start;
-    let RestoredQueues { queue_entries, filled_to, was_rebuilding, .. } = *restored;
+    let RestoredQueues { queue_entries, filled_to, .. } = *restored;
     create_parent(disk, layout, &layout.checkpoint()).await?;
     if let Some(page) = checkpoint.filter(|_| !is_truncated && checkpoint != start.saved) {
         // The truncation has lowered only the committed offset.
@@ -515,12 +514,16 @@ async fn update_checkpoint(
             durable_to: checkpointed,
             committed_to: checkpointed,
             queue_entries: if filled_to < checkpointed { REBUILDING } else { queue_entries },
-            index: IndexMark { timestamp: times.index, ..IndexMark::default() },
+            index: index.remaining(IndexMark { timestamp: times.index, ..IndexMark::default() }),
             store_timestamp,
         };
         write_initial_checkpoint(disk, layout, &mark, newest).await?;
-    } else if let Some(page) = checkpoint.filter(|_| filled_to < checkpointed && !was_rebuilding) {
-        mark_rebuild(disk, layout, page, newest).await?;
+    } else if let Some(page) = checkpoint {
+        let queue_entries = if filled_to < checkpointed { REBUILDING } else { page.queue_entries };
+        let marked = Checkpoint { queue_entries, index: index.remaining(page.index), ..page };
+        if marked != page {
+            mark_rebuild(disk, layout, &marked, newest).await?;
+        }
     }
     Ok(())
 }
@@ -601,18 +604,19 @@ async fn write_initial_checkpoint(
     left.map_err(|error| OpenError::disk(&path, error))
 }
 
-/// Records that dispatch is about to write entries below the checkpoint, which a power loss can tear.
+/// Records that dispatch is about to write queue or index entries below the checkpoint, which a power
+/// loss can tear.
 async fn mark_rebuild(
     disk: &Disk,
     layout: &Layout,
-    page: Checkpoint,
+    page: &Checkpoint,
     newest: &[NewestMessage],
 ) -> Result<(), OpenError> {
-    let (path, page) = (layout.checkpoint(), Checkpoint { queue_entries: REBUILDING, ..page });
-    match disk.replace(&path, &newest_messages::encode(&page, newest)).await {
+    let path = layout.checkpoint();
+    match disk.replace(&path, &newest_messages::encode(page, newest)).await {
         // A full disk must not keep consumers from reading.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-            tracing::error!(%error, "failed to record the rebuild of the queues; after a power loss, run `store check`");
+            tracing::error!(%error, "failed to record the rebuild of the queues or the index; after a power loss, run `store check`");
             Ok(())
         }
         written => written.map_err(|error| OpenError::disk(&path, error)),

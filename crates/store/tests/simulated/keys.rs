@@ -282,6 +282,51 @@ fn rebuilt_index_becomes_durable_without_a_new_message() {
 }
 
 #[test]
+fn power_loss_during_a_rebuild_hides_no_message() {
+    for seed in 0..40 {
+        let world = World::new(seed);
+        let node = world.node("broker");
+        world.block_on(async {
+            filled(&world, &node).await;
+            if seed % 2 == 0 {
+                fault::clock::jump(&world, &node, -3_000_000);
+            } else {
+                forget_mark(&world, &node, world.runtime(&node).clock.now_ms()).await;
+            }
+            let disk = world.runtime(&node).disk;
+            for (path, _) in index_files(&world, &node) {
+                disk.remove_file(&path).await.unwrap();
+            }
+            disk.sync_all().await.unwrap();
+            world.restart(&node);
+            let store = found_all(&world, &node, small(FlushMode::Sync), "rebuilt").await;
+            world.power_fail(&node);
+            drop(store);
+            world.restart(&node);
+            found_all(&world, &node, small(FlushMode::Sync), &format!("seed {seed}")).await;
+        });
+    }
+}
+
+#[test]
+fn interrupted_rebuild_of_the_newest_file_keeps_the_older_files() {
+    let world = World::new(6);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node).await;
+        let mut files = index_files(&world, &node);
+        let (newest, _) = files.pop().unwrap();
+        world.runtime(&node).disk.remove_file(&newest).await.unwrap();
+        for _ in 0..2 {
+            world.restart(&node);
+            let _store = found_all(&world, &node, small(FlushMode::Sync), "rebuilt").await;
+            assert_eq!(index_files(&world, &node)[..files.len()], files);
+            world.power_fail(&node);
+        }
+    });
+}
+
+#[test]
 fn changing_the_file_size_rebuilds_all_index_files() {
     let world = World::new(6);
     let node = world.node("broker");
