@@ -200,7 +200,10 @@ async fn record_lost_offsets(
 ) -> io::Result<()> {
     // The versions that know no log start did not write the file.
     if needs_snapshot && snapshot.state.log_start.is_some() {
-        tracing::error!("expired.json was lost; this replica needs a snapshot");
+        // A replica that has just discarded its log has lost no file.
+        if store.appended().reached() > store.min_offset().0 {
+            tracing::error!("expired.json was lost; this replica needs a snapshot");
+        }
         snapshot.lineage.add_gap(Gap::LostFiles);
         match generations.save(snapshot).await {
             Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
