@@ -336,21 +336,19 @@ impl DiskBackend for SimDisk {
     fn lock<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<DiskLock>> {
         Box::pin(async move {
             let path = clean(path)?;
-            let holder = self
-                .operate("lock", &path, |state| {
-                    if state.locks.contains_key(&path) {
-                        return Err(error::locked(&path));
-                    }
-                    if !state.tree.is_directory(&path) {
-                        self.open_to_write(state, &path)?;
-                    }
-                    let holder = state.number();
-                    state.locks.insert(path.clone(), holder);
-                    Ok(holder)
-                })
-                .await?;
-            let disk = self.disk.clone();
-            Ok(DiskLock::new(HeldLock { disk, path, holder }))
+            let lock = |state: &mut State| {
+                if state.locks.contains_key(&path) {
+                    return Err(error::locked(&path));
+                }
+                if !state.tree.is_directory(&path) {
+                    self.open_to_write(state, &path)?;
+                }
+                let holder = state.number();
+                state.locks.insert(path.clone(), holder);
+                // The guard exists from now on, so that a cancelled call releases the lock.
+                Ok(HeldLock { disk: self.disk.clone(), path: path.clone(), holder })
+            };
+            self.operate("lock", &path, lock).await.map(DiskLock::new)
         })
     }
 

@@ -363,6 +363,21 @@ fn a_stalled_disk_blocks_fsync_until_it_is_released() {
 }
 
 #[test]
+fn cancelled_lock_request_leaves_the_file_unlocked() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    let (disk, clock) = (world.runtime(&node).disk, world.runtime(&node).clock);
+    world.block_on(async {
+        fault::slow_disk::files(&world, &node, "lock", std::time::Duration::from_millis(200));
+        for timeout_ms in (0..300).step_by(10) {
+            let timeout = std::time::Duration::from_millis(timeout_ms);
+            drop(clock.timeout(timeout, disk.lock("lock")).await);
+            assert!(disk.lock("lock").await.is_ok(), "cancelled after {timeout_ms} ms");
+        }
+    });
+}
+
+#[test]
 fn bit_rot_flips_a_bit_and_a_wipe_empties_the_disk() {
     let world = World::new(1);
     let node: Node = world.node("broker");
