@@ -253,12 +253,14 @@ pub(crate) struct Release {
     pub(crate) index: usize,
 }
 
-/// The tables of the first master that had a base, at log offset `offset`.
+/// The tables of the first master that had a base on the surviving branch, at log offset `offset`.
 #[derive(Clone, Debug)]
 pub(crate) struct Adoption {
     pub(crate) node: String,
     pub(crate) at_ms: u64,
     pub(crate) offset: u64,
+    /// The index of the last record before `offset` in the broker's tree, which identifies the branch.
+    pub(crate) last: Option<usize>,
     pub(crate) tables: Tables,
 }
 
@@ -358,6 +360,8 @@ pub struct Ledger {
     pub(crate) keeps_unconsumed: bool,
     /// The nodes and true times at which a token of the fault budget returned.
     pub(crate) returned_tokens: Vec<(String, u64)>,
+    /// See [`Watch::healed`](crate::Watch::healed).
+    pub(crate) healed_ms: Option<u64>,
     /// The true times at which the cluster had converged.
     pub(crate) convergences_ms: Vec<u64>,
     /// See [`Watch::locate_namesrvs`](crate::Watch::locate_namesrvs).
@@ -410,6 +414,12 @@ impl Ledger {
         self.shutdown_requests
             .iter()
             .any(|(node, next)| *node == entry.node && *next == entry.index)
+    }
+
+    /// Returns the true time at which the fault of `entry` was removed. Healing can precede
+    /// [`Entry::ends_ms`].
+    pub(crate) fn removed_ms(&self, entry: &Entry) -> u64 {
+        entry.ends_ms().min(self.healed_ms.unwrap_or(u64::MAX))
     }
 
     /// Returns the first convergence after `at_ms`, or `u64::MAX` if there is none.

@@ -464,6 +464,11 @@ impl Run {
         self.watch.get_mut().converged(self.now_ms);
     }
 
+    /// Records that all faults end now.
+    pub(crate) fn heal(&mut self) {
+        self.watch.get_mut().healed(self.now_ms);
+    }
+
     /// Records that `node` is whole again.
     pub(crate) fn return_token(&mut self, node: &str) {
         self.watch.get_mut().token_returned(self.now_ms, node);

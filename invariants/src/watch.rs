@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::device::{Device, DeviceFailure};
-use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
+use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables, is_discarding_log};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
@@ -123,6 +123,11 @@ impl Watch {
         self.ledger.has_chaos = has_chaos;
     }
 
+    /// Records that all faults end at `at_ms` of true time, whatever their planned duration.
+    pub fn healed(&mut self, at_ms: u64) {
+        self.ledger.healed_ms = Some(at_ms);
+    }
+
     /// Records that the disk of `node` is full enough for a warning at `at_ms` of true time.
     pub fn disk_is_filling(&mut self, at_ms: u64, node: &str) {
         self.ledger.filling_disks.push((node.to_owned(), at_ms));
@@ -179,8 +184,12 @@ impl Watch {
         }
     }
 
-    /// Checks the files of `node`, whose latest deletions must already be in the fault log.
+    /// Checks the files of `node` after retention. Its latest deletions must already be in the fault
+    /// log.
     pub fn deleted_segments(&mut self, node: &str, image: &DiskImage) {
+        if is_discarding_log(image) {
+            return;
+        }
         let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
         for (invariant, found) in &mut self.watchers {
             found.about(Some(node));
@@ -275,15 +284,24 @@ impl Watch {
     /// Records the tables of a broker that has just become a master. A promoted slave whose snapshot
     /// is ahead of its log adopts that snapshot under a new base, without a record.
     pub fn became_master(&mut self, disk: &NodeDisk) {
-        if let Some((base, tables)) = Tables::base_of(disk).zip(Tables::of(disk)) {
-            let at_ms = self.world().now_ms();
-            let adoption =
-                Adoption { node: disk.node.clone(), at_ms, offset: disk.log.end, tables };
-            // A master with a shorter log and the same base shows that the base is older than it seemed.
-            if self.ledger.adoptions.get(&base).is_none_or(|known| known.offset > adoption.offset) {
-                self.ledger.adoptions.insert(base, adoption);
-            }
+        let Some((base, tables)) = Tables::base_of(disk).zip(Tables::of(disk)) else { return };
+        let tree = self.replica(&disk.node).and_then(|(name, _)| self.trees.get(name));
+        let path = tree.map_or(Vec::new(), |tree| tree.path_to(model::last_record(disk, tree)));
+        let is_on_path = |index: usize| path.iter().any(|written| written.index == index);
+        // The same base on a shorter log or another branch shows that it is older than it seemed.
+        let is_continued =
+            |known: &Adoption| known.offset <= disk.log.end && known.last.is_none_or(is_on_path);
+        if self.ledger.adoptions.get(&base).is_some_and(is_continued) {
+            return;
         }
+        let adoption = Adoption {
+            node: disk.node.clone(),
+            at_ms: self.world().now_ms(),
+            offset: disk.log.end,
+            last: path.last().map(|written| written.index),
+            tables,
+        };
+        self.ledger.adoptions.insert(base, adoption);
     }
 
     /// Records a successful fsync of `range` of a file, with the true time of its start and end.

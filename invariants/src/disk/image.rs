@@ -10,6 +10,12 @@ pub type DiskImage = BTreeMap<String, Bytes>;
 /// The topic and queue id that identify a queue on a disk.
 pub type QueueKey = (String, u32);
 
+/// Returns true if a replica is discarding its whole log. It removes the segments oldest first, as
+/// retention does, and then replaces its snapshot with the leader's.
+pub(crate) fn is_discarding_log(image: &DiskImage) -> bool {
+    image.get("store/cut-to").is_some_and(|plan| plan.starts_with(b"begin at "))
+}
+
 /// Returns the segment files in the directories for which `wanted` returns true, ordered by base
 /// offset within each directory.
 pub(super) fn segments<'a>(

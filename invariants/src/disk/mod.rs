@@ -31,6 +31,7 @@ pub use generation::Generation;
 pub(crate) use half_messages::resolved_by;
 pub use half_messages::{HALF, Halves, OP};
 pub use identity_scan::identities;
+pub(crate) use image::is_discarding_log;
 pub use image::{DiskImage, QueueKey};
 pub use index::{IndexEntry, IndexFile, IndexScan, IndexVouched, key_hash};
 pub use log::{Blank, LogScan, Record, Stop};

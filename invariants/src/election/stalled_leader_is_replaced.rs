@@ -25,7 +25,8 @@ fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
     let mut faults =
         world.ledger.entries().iter().filter(|entry| !world.ledger.is_role_change(entry));
     let Some(stall @ Entry { fault: Fault::Stall { .. }, .. }) = faults.next() else { return };
-    let alone_to_ms = faults.next().map_or(u64::MAX, |next| next.at_ms).min(stall.ends_ms());
+    let next_fault_ms = faults.next().map_or(u64::MAX, |next| next.at_ms);
+    let alone_to_ms = next_fault_ms.min(world.ledger.removed_ms(stall));
     let events = world.history.events();
     let (before, after) = events.split_at(events.partition_point(|it| it.at_ms <= stall.at_ms));
     let elects = world.cluster.values().map(|broker| broker.replication).eq([Replication::Raft]);
@@ -43,7 +44,6 @@ fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
     }
     let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
     let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
-    // Healing can end a stall early, so require that sends still fail after the deadline.
     let still_fails =
         |sent: &Sent| sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms);
     let goes_on = !meanwhile().any(still_fails)
@@ -74,6 +74,20 @@ mod tests {
         run.event(led("slave", 2));
         run.quiet(&[]);
         run
+    }
+
+    #[test]
+    fn stall_that_is_healed_early_needs_no_replacement() {
+        let mut run = Run::elected(CHECK);
+        run.event(led("n", 1));
+        run.fault(Fault::Stall { for_ms: 2 * REPLACED_MS_MAX });
+        run.pass(1);
+        run.begin(0);
+        run.heal();
+        run.pass(REPLACED_MS_MAX + 1);
+        run.begin(1);
+        run.quiet(&[]);
+        run.assert_no_violation();
     }
 
     #[test]

@@ -479,7 +479,7 @@ impl<'a> Log<'a> {
 }
 
 /// Returns the index of the last valid record on a disk.
-fn last_record(disk: &NodeDisk, tree: &LogTree) -> Option<usize> {
+pub(crate) fn last_record(disk: &NodeDisk, tree: &LogTree) -> Option<usize> {
     let find = |log: &LogScan| log.records.iter().rev().find_map(|it| Some(tree.find(it)?.index));
     match disk.log.residue {
         Some(_) => find(&disk.log.with_records_after_corruption(&disk.image)),

@@ -13,7 +13,7 @@ mod tree;
 mod truncation;
 
 pub(crate) use detachment::replicated_end;
-pub(crate) use log::Log;
+pub(crate) use log::{Log, last_record};
 pub use reference::{Losses, Model};
 pub(crate) use tree::{LogTree, Written};
 pub(crate) use truncation::{Cause, Level};

@@ -129,8 +129,9 @@ mod tests {
             bytes::Bytes::from(format!("{start}{checksum:08x}\"}}"))
         };
         let end = deletion().end;
-        let with_previous = |position| {
+        let with_previous = |position, plan: &'static str| {
             let image = DiskImage::from([
+                ("store/cut-to".to_owned(), plan.into()),
                 (format!("store/commitlog/{end:020}"), bytes::Bytes::new()),
                 (format!("{STATE}/manifest"), manifest(end)),
                 (format!("{STATE}/manifest.prev"), manifest(position)),
@@ -139,8 +140,10 @@ mod tests {
             run.delete(deletion(), &image);
             run
         };
-        with_previous(end).assert_green();
-        with_previous(end - 1).assert_red(&[]);
+        with_previous(end, "").assert_green();
+        with_previous(end - 1, "").assert_red(&[]);
+        with_previous(end - 1, "cut to 9000\n").assert_red(&[]);
+        with_previous(end - 1, "begin at 9000\n").assert_no_violation();
     }
 
     #[test]

@@ -642,3 +642,33 @@ fn an_adopted_snapshot_differs_from_the_log_only_after_a_legal_loss() {
         run.quiet(&[adopted]);
     });
 }
+
+#[test]
+fn promotion_on_an_abandoned_branch_hides_no_record_of_the_final_log() {
+    const PUT: &str = r#"{"putGroup":{"config":{"groupName":"g"}}}"#;
+    const DELETE: &str = r#"{"deleteGroup":{"group":"g"}}"#;
+    let with_base = |node: &str, changes: &[&str]| {
+        let base = br#"{"hotfire":{"position":0,"extra":{"base":7}}}"#;
+        let mut image = state_disk(changes).image;
+        image.insert("store/config/snapshot.json".into(), base.to_vec().into());
+        NodeDisk::new(node, image)
+    };
+    detects("H7", Run::pair, |run, has_bug| {
+        let master = with_base("n", &[PUT, DELETE, COMMIT]);
+        let slave = with_base("slave", &[PUT, COMMIT]);
+        run.write("n", &state_disk(&[PUT, DELETE, COMMIT]).image);
+        run.write("slave", &state_disk(&[PUT]).image);
+        run.fault_on("slave", Fault::Leads { held_to: state_disk(&[PUT]).log.end });
+        run.write("slave", &state_disk(&[PUT, COMMIT]).image);
+        run.became_master(&slave);
+        run.fault_on("n", Fault::Leads { held_to: master.log.end });
+        run.became_master(&master);
+        let mut image = master.image;
+        if has_bug {
+            let end = master.log.end;
+            let offsets = format!(r#"{{"hotfire":{{"position":{end}}},"offsetTable":{{}}}}"#);
+            image.insert("store/config/consumerOffset.json".into(), offsets.into());
+        }
+        run.quiet(&[NodeDisk::new("n", image)]);
+    });
+}

@@ -415,7 +415,9 @@ impl Observer {
 
     /// Records that all faults end now.
     pub(crate) fn healed(&mut self) {
-        self.healed_at_ms = Some(self.control.now_true_ms());
+        let now_ms = self.control.now_true_ms();
+        self.healed_at_ms = Some(now_ms);
+        self.watch.healed(now_ms);
     }
 
     /// Returns true if a message was acknowledged between the first fault and the heal. A run whose
