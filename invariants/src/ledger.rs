@@ -262,6 +262,8 @@ pub(crate) struct Adoption {
     /// The index of the last record before `offset` in the broker's tree, which identifies the branch.
     pub(crate) last: Option<usize>,
     pub(crate) tables: Tables,
+    /// The tier's manifest in the master's snapshot.
+    pub(crate) tier: serde_json::Value,
 }
 
 /// A period of true time in which a replica ran as a single broker, or at a site that was taken over.

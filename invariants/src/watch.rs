@@ -300,6 +300,7 @@ impl Watch {
             offset: disk.log.end,
             last: path.last().map(|written| written.index),
             tables,
+            tier: model::tier_manifest(&disk.image),
         };
         self.ledger.adoptions.insert(base, adoption);
     }
@@ -418,6 +419,17 @@ impl Watch {
         let model =
             self.beyond_budget.is_none().then(|| Model::new(self.world(), &self.trees, disks))?;
         Some(model.log(name).kept.iter().map(|it| (it.at_ms(), it.record.clone())).collect())
+    }
+
+    /// Returns the records that [`Watch::complete_log`] lacks, but whose changes to the tier's manifest
+    /// a master has adopted from its snapshot. Each record has its true time.
+    pub fn adopted_tier_records(&self, name: &str, disks: &[NodeDisk]) -> Vec<(u64, Record)> {
+        if self.ledger.adoptions.values().all(|adoption| adoption.tier["storeId"].is_null()) {
+            return Vec::new();
+        }
+        let model = Model::new(self.world(), &self.trees, disks);
+        let records = model.log(name).adopted_tier_records();
+        records.iter().map(|it| (it.at_ms(), it.record.clone())).collect()
     }
 
     /// Returns the history so far.

@@ -4,6 +4,7 @@
 //! broker's complete log at the end of the run. A written record is either in that log or was
 //! truncated. Queues, offsets, transactions and delays all follow from the complete log.
 
+mod adopted_tier;
 mod backlog;
 mod detachment;
 mod log;
@@ -12,6 +13,7 @@ mod reference;
 mod tree;
 mod truncation;
 
+pub(crate) use adopted_tier::tier_manifest;
 pub(crate) use detachment::replicated_end;
 pub(crate) use log::{Log, last_record};
 pub use reference::{Losses, Model};

@@ -20,6 +20,8 @@ const LATE_MS_MAX: u64 = 45_000;
 /// The complete log of a broker name, with the true time of each record.
 pub(super) struct CompleteLog {
     pub(super) records: Vec<(u64, Record)>,
+    /// See [`invariants::Watch::adopted_tier_records`].
+    pub(super) adopted_tier_records: Vec<(u64, Record)>,
     /// The true time at which the log was read.
     pub(super) now_ms: u64,
     /// The highest log start of a replica.
@@ -38,6 +40,7 @@ impl CompleteLog {
         let records = director.observer.watch().complete_log(name, &disks)?;
         Some(Self {
             records,
+            adopted_tier_records: director.observer.watch().adopted_tier_records(name, &disks),
             now_ms: director.control.now_true_ms(),
             start: disks.iter().map(|disk| disk.log.start).max()?,
         })
@@ -46,7 +49,8 @@ impl CompleteLog {
     /// Returns the part of the log before the offset `end`.
     pub(super) fn until(&self, end: u64) -> Self {
         let records = self.records.iter().filter(|(_, record)| record.address < end);
-        Self { records: records.cloned().collect(), ..*self }
+        let adopted_tier_records = self.adopted_tier_records.clone();
+        Self { records: records.cloned().collect(), adopted_tier_records, ..*self }
     }
 
     /// Returns the changes of one kind, each with its true time.

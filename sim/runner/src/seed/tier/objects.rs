@@ -50,7 +50,9 @@ fn references(log: &CompleteLog) -> BTreeMap<String, Reference> {
     let mut all = BTreeMap::<String, Reference>::new();
     // The store id of each segment's upload, which changes with a fork.
     let mut stores = BTreeMap::new();
-    for (at_ms, record) in &log.records {
+    let mut records = Vec::from_iter(log.records.iter().chain(&log.adopted_tier_records));
+    records.sort_by_key(|(at_ms, _)| *at_ms);
+    for (at_ms, record) in records {
         for add in record.changes("tierAdd") {
             let segment = number(&add["base"])..number(&add["end"]);
             for replaced in all.values_mut().filter(|it| it.segment == segment) {
