@@ -308,6 +308,13 @@ impl Run {
         self.watch.get_mut().retain_transactions(for_ms);
     }
 
+    /// Calls [`Watch::adopted_tier_records`] for the only broker name.
+    pub(crate) fn adopted_tier_records(&self, disks: &[NodeDisk]) -> usize {
+        let watch = self.watch.borrow();
+        let name = watch.cluster().keys().next().expect("a run has a broker");
+        watch.adopted_tier_records(name, disks).len()
+    }
+
     pub(crate) fn became_master(&mut self, disk: &NodeDisk) {
         self.watch.get_mut().became_master(disk);
     }

@@ -14,8 +14,8 @@ use crate::ledger::{Deletion, Fault};
 use crate::promise::Flush;
 use crate::site_events::StandbyProbe;
 use crate::testing::{
-    LOG, Run, append_record, backlog_disk, changed, deletion, disk, lost_tail_disk, placed, pull,
-    queue, seen, state_disk,
+    LOG, Run, append_record, backlog_disk, changed, crc32, deletion, disk, lost_tail_disk, placed,
+    pull, queue, seen, state_disk,
 };
 
 const COMMIT: &str = r#"{"commit":{"topic":"t","group":"g","queue":0,"offset":5}}"#;
@@ -671,4 +671,32 @@ fn promotion_on_an_abandoned_branch_hides_no_record_of_the_final_log() {
         }
         run.quiet(&[NodeDisk::new("n", image)]);
     });
+}
+
+#[test]
+fn lost_drop_of_a_pack_takes_effect_only_if_the_adopted_snapshot_has_it() {
+    const ADD: &str = r#"{"tierAdd":{"base":0,"upload":[1,2,3],"packs":2}}"#;
+    const DROP: &str = r#"{"tierDrop":{"base":0,"upload":[1,2,3],"packs":[[1,10]]}}"#;
+    for (position, segments, adopted) in [
+        (1, r#""0":{"base":0,"upload":[1,2,3],"unused":[1]}"#, 1),
+        (1, r#""0":{"base":0,"upload":[1,2,3]}"#, 0),
+        (1, "", 1),
+        (0, "", 0),
+    ] {
+        let tier = format!(r#"{{"storeId":5,"position":{position},"segments":{{{segments}}}}}"#);
+        let hash = format!("{:016x}", twox_hash::XxHash64::oneshot(0, tier.as_bytes()));
+        let start = format!(r#"{{"position":0,"base":7,"parts":{{"tier":"{hash}"}},"checksum":""#);
+        let checksum = crc32(format!("{start}\"}}").as_bytes());
+        let mut image = state_disk(&[ADD]).image;
+        image.insert(format!("store/state/tier-{hash}"), tier.into());
+        image.insert("store/state/manifest".into(), format!("{start}{checksum:08x}\"}}").into());
+        let promoted = NodeDisk::new("slave", image);
+
+        let mut run = Run::pair(super::rules()[0]);
+        run.write("n", &state_disk(&[ADD, DROP]).image);
+        run.write("slave", &state_disk(&[ADD]).image);
+        run.fault_on("slave", Fault::Leads { held_to: promoted.log.end });
+        run.became_master(&promoted);
+        assert_eq!(run.adopted_tier_records(&[promoted]), adopted, "{position} {segments}");
+    }
 }
