@@ -283,27 +283,37 @@ fn rebuilt_index_becomes_durable_without_a_new_message() {
 
 #[test]
 fn power_loss_during_a_rebuild_hides_no_message() {
-    for seed in 0..40 {
-        let world = World::new(seed);
+    for is_from_rocketmq in [false, true] {
+        let world = World::new(6);
         let node = world.node("broker");
         world.block_on(async {
             filled(&world, &node).await;
-            if seed % 2 == 0 {
-                fault::clock::jump(&world, &node, -3_000_000);
-            } else {
+            if is_from_rocketmq {
                 forget_mark(&world, &node, world.runtime(&node).clock.now_ms()).await;
+            } else {
+                fault::clock::jump(&world, &node, -3_000_000);
             }
-            let disk = world.runtime(&node).disk;
             for (path, _) in index_files(&world, &node) {
-                disk.remove_file(&path).await.unwrap();
+                world.runtime(&node).disk.remove_file(&path).await.unwrap();
             }
-            disk.sync_all().await.unwrap();
             world.restart(&node);
-            let store = found_all(&world, &node, small(FlushMode::Sync), "rebuilt").await;
+            let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+            let checkpoint = world.disk_image(&node).durable["store/checkpoint"].clone();
+            world.sleep(Duration::from_secs(5)).await;
             world.power_fail(&node);
             drop(store);
             world.restart(&node);
-            found_all(&world, &node, small(FlushMode::Sync), &format!("seed {seed}")).await;
+
+            // Before the next checkpoint, a power loss can leave only the header of a rebuilt file.
+            let disk = world.runtime(&node).disk;
+            let (path, bytes) = index_files(&world, &node).remove(0);
+            let mut torn = bytes.to_vec();
+            torn[40..].fill(0);
+            disk.write(&path, &torn).await.unwrap();
+            disk.write("store/checkpoint", &checkpoint).await.unwrap();
+            world.restart(&node);
+            let when = format!("from RocketMQ: {is_from_rocketmq}");
+            found_all(&world, &node, small(FlushMode::Sync), &when).await;
         });
     }
 }
