@@ -51,6 +51,7 @@ pub(crate) struct Checkpoint {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexMark {
     /// The name of the newest file as a number (`yyyyMMddHHmmssSSS`), or 0 if there is no file.
+    /// If `count` is 0, it is the last full file that recovery kept before a rebuild.
     pub(crate) file: u64,
     /// The number of the first entry in `file` that is not durable. Entry 0 is never used, so this
     /// is 1 for an empty index and 0 if the state of the index is unknown.

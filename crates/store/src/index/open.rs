@@ -137,6 +137,15 @@ impl Opening<'_> {
         self.info.checkpoint.map(|page| page.index).filter(|mark| mark.count > 0)
     }
 
+    /// Returns true if a checkpoint without a count covers a file. Before a rebuild, the checkpoint
+    /// names the last full file that was kept. RocketMQ's checkpoint has only a time.
+    fn is_durable_without_mark(&self, name: u64, header: &Header) -> bool {
+        match self.info.checkpoint.map_or(0, |page| page.index.file) {
+            0 => header.end_timestamp <= self.info.index_timestamp,
+            last_kept => name <= last_kept,
+        }
+    }
+
     /// Loads the files up to the first one that cannot be trusted. Returns the number of files
     /// kept.
     async fn keep(&mut self, names: &[u64]) -> io::Result<usize> {
@@ -231,7 +240,7 @@ impl Opening<'_> {
                 return self.keep_marked(name, file, header);
             }
             Some(mark) => name < mark.file,
-            None => !self.info.unclean || header.end_timestamp <= self.info.index_timestamp,
+            None => !self.info.unclean || self.is_durable_without_mark(name, &header),
         };
         if !is_checkpointed {
             tracing::warn!(self.directory, name, "an IndexFile is not covered by the checkpoint");

@@ -127,9 +127,11 @@ impl Index {
         if !self.is_enabled() || (saved.count > 0 && saved.file == state.mark().file) {
             return saved;
         }
-        let last_full = state.full.values().next_back();
-        let kept_until_ms = last_full.map_or(0, |full| full.header.end_timestamp);
-        IndexMark { timestamp: saved.timestamp.min(kept_until_ms), ..IndexMark::default() }
+        let Some((name, last_full)) = state.full.last_key_value() else {
+            return IndexMark::default();
+        };
+        let timestamp = saved.timestamp.min(last_full.header.end_timestamp);
+        IndexMark { file: *name, count: 0, timestamp }
     }
 
     /// Closes the active file and creates a new one.

@@ -36,7 +36,7 @@ impl Page {
         let mark = Checkpoint::decode(page).map(|mark| Mark {
             durable_to: mark.durable_to,
             committed_to: mark.committed_to,
-            index_file: mark.index.file,
+            index_file: if mark.index.count > 0 { mark.index.file } else { 0 },
         });
         let times = [0, 8, 16].map(|at| u64_at(page, at));
         Self { times, mark, is_void: has_magic && mark.is_none() }

@@ -281,6 +281,26 @@ fn rebuilt_index_becomes_durable_without_a_new_message() {
     });
 }
 
+/// Rebuilds the index. Then leaves the store as a power loss can before the next checkpoint, with
+/// only the header of file number `at`.
+async fn tear_rebuilt_file(world: &World, node: &Node, at: usize) {
+    world.restart(node);
+    let store = open(world, node, small(FlushMode::Sync)).await.unwrap();
+    let checkpoint = world.disk_image(node).durable["store/checkpoint"].clone();
+    world.sleep(Duration::from_secs(5)).await;
+    world.power_fail(node);
+    drop(store);
+    world.restart(node);
+
+    let disk = world.runtime(node).disk;
+    let (path, bytes) = index_files(world, node).remove(at);
+    let mut torn = bytes.to_vec();
+    torn[40..].fill(0);
+    disk.write(&path, &torn).await.unwrap();
+    disk.write("store/checkpoint", &checkpoint).await.unwrap();
+    world.restart(node);
+}
+
 #[test]
 fn power_loss_during_a_rebuild_hides_no_message() {
     for is_from_rocketmq in [false, true] {
@@ -296,26 +316,40 @@ fn power_loss_during_a_rebuild_hides_no_message() {
             for (path, _) in index_files(&world, &node) {
                 world.runtime(&node).disk.remove_file(&path).await.unwrap();
             }
-            world.restart(&node);
-            let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-            let checkpoint = world.disk_image(&node).durable["store/checkpoint"].clone();
-            world.sleep(Duration::from_secs(5)).await;
-            world.power_fail(&node);
-            drop(store);
-            world.restart(&node);
-
-            // Before the next checkpoint, a power loss can leave only the header of a rebuilt file.
-            let disk = world.runtime(&node).disk;
-            let (path, bytes) = index_files(&world, &node).remove(0);
-            let mut torn = bytes.to_vec();
-            torn[40..].fill(0);
-            disk.write(&path, &torn).await.unwrap();
-            disk.write("store/checkpoint", &checkpoint).await.unwrap();
-            world.restart(&node);
+            tear_rebuilt_file(&world, &node, 0).await;
             let when = format!("from RocketMQ: {is_from_rocketmq}");
             found_all(&world, &node, small(FlushMode::Sync), &when).await;
         });
     }
+}
+
+#[test]
+fn rebuilt_file_is_not_trusted_although_it_ends_before_the_kept_files() {
+    let world = World::new(6);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        for number in 0..COUNT {
+            if number == COUNT / 2 {
+                fault::clock::jump(&world, &node, -3_000_000);
+            } else if number == COUNT / 4 * 3 {
+                fault::clock::jump(&world, &node, 3_000_000);
+            }
+            append(&store, &store.queue("T", 0), &number.to_be_bytes()).await.unwrap();
+            world.sleep(Duration::from_millis(5)).await;
+        }
+        store.shutdown().await.unwrap();
+        world.restart(&node);
+        let files = index_files(&world, &node);
+        let end_time = |at: usize| &files[at].1[8..16];
+        let kept = (1..files.len()).find(|at| end_time(*at) < end_time(at - 1)).unwrap();
+        for (path, _) in &files[kept..] {
+            world.runtime(&node).disk.remove_file(path).await.unwrap();
+        }
+        tear_rebuilt_file(&world, &node, kept).await;
+        found_all(&world, &node, small(FlushMode::Sync), "torn").await;
+        assert!(index_files(&world, &node)[..kept] == files[..kept], "the older files are kept");
+    });
 }
 
 #[test]
