@@ -42,7 +42,9 @@ impl Invariant for LeaseIsExclusive {
                 let before = self.leases.insert(place, lease);
                 let Some((first, began, since_ms, until_ms)) = before else { return };
                 let request = (since_ms, model.history.events()[began].at_ms);
-                if !model.keeps_reads(&queue.broker_name, request)
+                // Responses can overtake each other, so either lease can be the earlier one.
+                let earlier_grant = (since_ms.min(*asked_ms), request.1);
+                if !model.keeps_reads(&queue.broker_name, earlier_grant)
                     || !model.clocks_hold(event.at_ms)
                 {
                     return;
@@ -102,6 +104,22 @@ mod tests {
         run.lose_tail();
         pop(&mut run, "b");
         run.assert_no_violation();
+    }
+
+    #[test]
+    fn delayed_response_passes_only_if_its_lease_may_have_been_truncated() {
+        for is_asked_before_the_loss in [true, false] {
+            let mut run = Run::new(LeaseIsExclusive::default(), Flush::Async);
+            let before_loss_ms = run.now_ms();
+            run.lose_tail();
+            run.pass(1_000);
+            let asked_ms = if is_asked_before_the_loss { before_loss_ms } else { run.now_ms() };
+            pop(&mut run, "a");
+            let (group, consumer, offset) = ("g".into(), "b".into(), QueueOffset(3));
+            let lasts_ms = 5_000;
+            run.event(What::Leased { group, consumer, queue: queue(), offset, asked_ms, lasts_ms });
+            assert_eq!(run.has_violation(), !is_asked_before_the_loss);
+        }
     }
 
     #[test]
