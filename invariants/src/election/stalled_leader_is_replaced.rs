@@ -44,7 +44,12 @@ fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
     }
     let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
     let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
-    let goes_on = leaders.any(|node| *node != stall.node) || meanwhile().any(is_served);
+    // A slow disk can fail a single send although its leader still works.
+    let still_fails =
+        |sent: &Sent| sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms);
+    let goes_on = !meanwhile().any(still_fails)
+        || leaders.any(|node| *node != stall.node)
+        || meanwhile().any(is_served);
     found.check(goes_on, failed.indices(), || {
         format!("{} is stalled but remains the leader", stall.node)
     });
