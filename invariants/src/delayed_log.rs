@@ -8,7 +8,7 @@ use message::{PhysicalOffset, QueueOffset, SysFlag};
 
 use crate::disk::{DiskImage, NodeDisk};
 use crate::identity::Identity;
-use crate::testing::{LOG, message};
+use crate::testing::{LOG, append_record, message};
 
 /// The fields of a record to append to a [`DelayedLog`].
 #[derive(Clone, Debug)]
@@ -101,6 +101,12 @@ impl DelayedLog {
         };
         self.bytes.extend(record.encode());
         address
+    }
+
+    /// Appends a state record with one change.
+    pub(crate) fn change(&mut self, change: &str) {
+        let body = format!(r#"{{"version":1,"changes":[{change}]}}"#);
+        append_record(&mut self.bytes, message::topic::STATE, &body, "");
     }
 
     /// Returns a disk for node `n` that contains this log.

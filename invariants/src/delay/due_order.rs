@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::disk::Delayed;
+use crate::disk::{Delayed, Drops};
 use crate::fault_free::Faults;
 use crate::model::Log;
 use crate::prelude::*;
@@ -26,6 +26,7 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
 fn check(model: &Model<'_>, log: &Log<'_>, found: &mut Found) {
     let disk = &log.complete;
     let delayed = Delayed::of(&disk.log);
+    let drops = Drops::of(&disk.log);
     let by_due = |(address, waiting): (&u64, &crate::disk::Waiting<'_>)| {
         ((waiting.due_ms, *address), (waiting.record.id, log.written_ms(waiting.record)))
     };
@@ -37,6 +38,7 @@ fn check(model: &Model<'_>, log: &Log<'_>, found: &mut Found) {
         let mut earlier = left.range(..(waiting.due_ms, 0));
         let passed = earlier.find(|((_, address), (_, stored_ms))| {
             address < of
+                && !drops.contains(&delayed.waiting[address], delivery.address)
                 && !lacks_segment(model, log, *stored_ms, log.written_ms(delivery))
                 && model.is_fault_free(Faults::Disks, (*stored_ms, log.written_ms(delivery)))
         });
@@ -82,6 +84,37 @@ mod tests {
         delivered([5_000, 4_000], &[0, 1]).assert_green();
         delivered([5_000, 6_000], &[0]).assert_green();
         delivered([5_000, 5_000], &[1, 0]).assert_green();
+    }
+
+    #[test]
+    fn message_of_a_deleted_topic_is_no_longer_pending() {
+        let skipped = |steps: &[&str]| {
+            let mut log = DelayedLog::default();
+            for step in steps {
+                match *step {
+                    "store" => drop(log.put(Put::timer(0, 4_000, 1_000).meant_for("old"))),
+                    "deliver a later one" => {
+                        let made_of = Some(log.put(Put::timer(1, 5_000, 1_000)));
+                        log.put(Put { made_of, ..Put::plain(1, 9_000) });
+                    }
+                    change => log.change(change),
+                }
+            }
+            let mut run = Run::new(CHECK, Flush::Sync);
+            run.quiet(&[log.disk()]);
+            run
+        };
+        let (store, deliver) = ("store", "deliver a later one");
+        let delete = r#"{"deleteTopic":{"topic":"old"}}"#;
+        let create = r#"{"putTopic":{"config":{"topicName":"old"}}}"#;
+        let purge = r#"{"deleteMessages":{"topic":"old","ifAbsent":false}}"#;
+        skipped(&[store, delete, deliver]).assert_green();
+        skipped(&[store, purge, deliver]).assert_green();
+        skipped(&[delete, store, create, deliver]).assert_green();
+        skipped(&[delete, create, store, deliver]).assert_red(&[]);
+        skipped(&[purge, store, deliver]).assert_red(&[]);
+        skipped(&[store, deliver, delete]).assert_red(&[]);
+        skipped(&[store, r#"{"deleteTopic":{"topic":"other"}}"#, deliver]).assert_red(&[]);
     }
 
     #[test]

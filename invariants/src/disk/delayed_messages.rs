@@ -1,6 +1,7 @@
 //! Finds the delayed messages in a raw log, with their due times, deliveries and recalls.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::log::{LogScan, Record};
 use crate::due::level_ms;
@@ -90,6 +91,48 @@ impl<'a> Delayed<'a> {
         let made = self.made.iter().map(|(of, _)| *of);
         let done: BTreeSet<u64> = made.chain(self.recalled.iter().copied()).collect();
         self.waiting.values().filter(move |waiting| !done.contains(&waiting.record.address))
+    }
+}
+
+/// The deletions and purges of topics in a log, which drop delayed messages. Retention deletes a
+/// dropped message without leaving a record.
+#[derive(Debug, Default)]
+pub(crate) struct Drops {
+    /// For each topic, ranges that start at a deletion or purge. It drops the messages that are
+    /// stored before the range's end, which is the topic's next creation after a deletion.
+    by_topic: BTreeMap<String, Vec<Range<u64>>>,
+}
+
+impl Drops {
+    /// Collects the deletions and purges of `log`.
+    pub(crate) fn of(log: &LogScan) -> Self {
+        let mut drops = Self::default();
+        for record in log.records.iter().filter(|record| record.is_state() && record.is_sound()) {
+            let offset = record.address;
+            for deletion in record.changes("deleteTopic") {
+                drops.of_topic(&deletion["topic"]).push(offset..u64::MAX);
+            }
+            for creation in record.changes("putTopic") {
+                let ranges = drops.of_topic(&creation["config"]["topicName"]);
+                ranges.iter_mut().for_each(|range| range.end = range.end.min(offset));
+            }
+            // A conditional purge affects only a topic that has already been deleted.
+            let purges = record.changes("deleteMessages");
+            for purge in purges.iter().filter(|purge| purge["ifAbsent"] != true) {
+                drops.of_topic(&purge["topic"]).push(offset..offset);
+            }
+        }
+        drops
+    }
+
+    fn of_topic(&mut self, name: &serde_json::Value) -> &mut Vec<Range<u64>> {
+        self.by_topic.entry(name.as_str().unwrap_or_default().to_owned()).or_default()
+    }
+
+    /// Returns true if `waiting` was dropped before log offset `end`.
+    pub(crate) fn contains(&self, waiting: &Waiting<'_>, end: u64) -> bool {
+        let mut ranges = self.by_topic.get(waiting.topic).into_iter().flatten();
+        ranges.any(|range| range.start < end && waiting.record.address < range.end)
     }
 }
 

@@ -25,6 +25,7 @@ mod state_body;
 mod tables;
 
 pub use checkpoint::Checkpoint;
+pub(crate) use delayed_messages::Drops;
 pub use delayed_messages::{Delayed, Waiting};
 pub use durable::missing;
 pub use generation::Generation;
