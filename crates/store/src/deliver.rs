@@ -318,6 +318,9 @@ impl Store {
 
     /// Records a failed delivery. The message is retried later and eventually set aside.
     fn not_delivered(&self, entry: &Entry, cause: &str) {
+        if self.delays().index().drop_if_deleted(entry) {
+            return;
+        }
         let offset = entry.physical;
         if self.awaits_repair(offset..offset + 1) {
             self.delays().index().reset_backoff(entry);

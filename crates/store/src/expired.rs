@@ -158,10 +158,11 @@ struct State {
 }
 
 impl ExpiredTable {
-    /// Returns the saved offsets at `log_start`, and true if they must be or have been rebuilt.
+    /// Returns the saved offsets at `log_start`, and true if they must be or have been rebuilt. If the
+    /// first segment is gone, rewrites the file, so that recovery notices if that segment returns.
     ///
     /// # Errors
-    /// Returns an error if the file exists but cannot be read.
+    /// Returns an error if the file exists but cannot be read or rewritten.
     pub(crate) async fn read(
         disk: &Disk,
         path: &str,
@@ -174,8 +175,18 @@ impl ExpiredTable {
         let file =
             file.or_rebuild(path, "the ConsumeQueues and the other replicas supply the offsets");
         let Some(file) = file else { return Ok((ExpiredOffsets::default(), log_start > 0)) };
-        let is_rebuilt = file.rebuilt;
-        Ok((file.at(log_start).offsets, is_rebuilt))
+        let (is_rebuilt, saved_position) = (file.rebuilt, file.offsets.position);
+        let offsets = file.at(log_start).offsets;
+        if offsets.position != saved_position {
+            match Self::replace(disk, path, &offsets, is_rebuilt).await {
+                // A full disk must not prevent the startup.
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                    tracing::warn!(%error, "failed to save expired.json at startup");
+                }
+                written => written?,
+            }
+        }
+        Ok((offsets, is_rebuilt))
     }
 
     /// Replaces the file of a store that is not open yet.

@@ -281,6 +281,63 @@ fn delayed_messages_of_a_missing_segment_are_delivered_when_it_returns() {
 }
 
 #[test]
+fn delayed_message_that_was_due_while_its_segment_was_missing_is_delivered() {
+    run(6, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        // Level 4 is 30 seconds.
+        let delayed = send_request(&send_header("DELAY\u{1}4\u{2}"), "delayed");
+        assert_eq!(cluster.code(0, delayed).await, Some(ResponseCode::SUCCESS));
+        for _ in 0..12 {
+            cluster.try_send(0, 1, &"x".repeat(20_000)).await;
+        }
+        cluster.control.sleep(20 * SECOND).await;
+        let segment = &cluster.files(0)[FIRST_SEGMENT];
+        cluster.lose_first_segment(0, cluster.replica(0));
+        cluster.control.sleep(15 * SECOND).await;
+        cluster.send(0, "newest").await;
+        cluster.control.sleep(15 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+        // A full disk can keep the broker from recording the later start of its log.
+        lost_files::remove(&cluster.control, &cluster.node(0), |path| path == "store/expired.json");
+        cluster.control.lay_file(&cluster.node(0), FIRST_SEGMENT, segment).expect("a path");
+        cluster.restart(0);
+        cluster.control.sleep(30 * SECOND).await;
+        assert_eq!(cluster.read(0, 0).await, ["newest", "delayed"]);
+    });
+}
+
+#[test]
+fn segment_that_was_missing_after_its_deletion_was_postponed_is_served_when_it_returns() {
+    run(6, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, short_lived(cluster.replica(at))));
+        cluster.lead(0).await;
+        // Level 18 is two hours. The deletion waits until the slave has a copy of this message.
+        let delayed = send_request(&send_header("DELAY\u{1}18\u{2}"), "delayed");
+        assert_eq!(cluster.code(0, delayed).await, Some(ResponseCode::SUCCESS));
+        send_backlog(&cluster).await;
+        cluster.send(0, "newest").await;
+        cluster.control.kill(&cluster.node(1));
+        let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+        cluster.request(0, RemotingCommand::request_without_header(code)).await;
+        cluster.control.sleep(120 * SECOND).await;
+
+        assert!(String::from_utf8_lossy(&cluster.files(0)["store/expired.json"]).contains("next"));
+        let segment = &cluster.files(0)[FIRST_SEGMENT];
+        cluster.control.kill(&cluster.node(0));
+        let is_queue = |path: &str| path.starts_with("store/consumequeue/");
+        lost_files::remove(&cluster.control, &cluster.node(0), is_queue);
+        cluster.lose_first_segment(0, cluster.replica(0));
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+        cluster.control.lay_file(&cluster.node(0), FIRST_SEGMENT, segment).expect("a path");
+        cluster.restart(0);
+        cluster.control.sleep(30 * SECOND).await;
+        assert_eq!(cluster.read(0, 0).await, ["oldest", "newest"]);
+    });
+}
+
+#[test]
 fn master_keeps_a_segment_until_its_slave_has_the_delayed_messages() {
     for has_slave in [true, false] {
         run(6, async |cluster| {

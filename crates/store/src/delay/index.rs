@@ -71,7 +71,7 @@ struct State {
     /// not delivered meanwhile.
     held: BTreeSet<u64>,
     /// No message below this log offset is pending, because its segment was deleted and its pending
-    /// messages were copied.
+    /// messages were copied. The segment can also be missing; its return then rebuilds the index.
     floor: u64,
     /// For each kind, the log offset below which RocketMQ has delivered all messages.
     delivered: BTreeMap<u16, u64>,
@@ -323,7 +323,7 @@ impl DelayIndex {
         waiting.retain(|entry| !done.remove(&entry.physical));
     }
 
-    /// Drops all entries below log offset `floor`. Their pending messages must have been copied.
+    /// Drops all entries below log offset `floor`, at which the log now starts.
     pub(crate) fn forget_below(&self, floor: u64) {
         let mut state = self.state.lock();
         state.floor = state.floor.max(floor);
@@ -331,6 +331,23 @@ impl DelayIndex {
         state.skipped.retain(|range| range.end > floor);
         state.waiting.retain(|entry| entry.physical >= floor);
         state.recalls.retain(|recall| recall.physical >= floor);
+        state.failing = state.failing.split_off(&floor);
+    }
+
+    /// Returns the log offset below which the index has no messages.
+    pub(super) fn floor(&self) -> u64 {
+        self.state.lock().floor
+    }
+
+    /// Drops a taken message if its segment has been deleted, and returns true if it did. Retention
+    /// does not copy a message whose topic was deleted.
+    pub(crate) fn drop_if_deleted(&self, entry: &Entry) -> bool {
+        let State { taken, floor, .. } = &mut *self.state.lock();
+        let is_deleted = entry.physical < *floor;
+        if is_deleted {
+            taken.remove(&entry.physical);
+        }
+        is_deleted
     }
 
     /// Returns a watermark that advances when the earliest due time may have changed.

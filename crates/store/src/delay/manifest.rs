@@ -32,7 +32,8 @@ pub(super) struct Manifest {
     pub(super) loose: Vec<Entry>,
     /// The log offsets of entries that are done but have not been dropped yet.
     pub(super) done: Vec<u64>,
-    /// The corrupt log ranges before `position` whose records have not been applied.
+    /// The corrupt log ranges before `position` whose records have not been applied. A saved
+    /// manifest also lists the range before the start of the log.
     pub(super) skipped: Vec<Range<u64>>,
 }
 
@@ -59,7 +60,7 @@ impl Manifest {
     }
 
     /// Returns true if every skipped range that ends after `log_start` is still `quarantined`.
-    /// Otherwise, the index lacks the messages of a repaired range.
+    /// Otherwise, the index lacks the messages of a repaired range or a returned segment.
     pub(super) fn skips_only(&self, quarantined: &[Range<u64>], log_start: u64) -> bool {
         self.skipped.iter().filter(|skipped| skipped.end > log_start).all(|skipped| {
             let start = skipped.start.max(log_start);

@@ -83,8 +83,8 @@ pub(crate) struct EverDelayed {
 ///
 /// 1. If the manifest is valid, the index resumes from the manifest's position.
 /// 2. The index is rebuilt from the whole log if the manifest is corrupt, or has skipped a range that
-///    is no longer `quarantined`. It is also rebuilt if the manifest is missing but there are runs, or
-///    timer messages, which RocketMQ 4.9 does not have.
+///    is in the log and not `quarantined`. It is also rebuilt if the manifest is missing but there are
+///    runs, or timer messages, which RocketMQ 4.9 does not have.
 /// 3. Otherwise, messages with a delay level were written by RocketMQ, or the index was lost. The whole
 ///    log is read, and the index is incomplete until the delivery task applies RocketMQ's progress.
 pub(crate) async fn open(
@@ -100,8 +100,13 @@ pub(crate) async fn open(
     let has_runs = files.iter().any(|file| file.name.ends_with(RUN_SUFFIX));
     let manifest = if_exists(disk.read(&join(directory, MANIFEST)).await)?;
     let manifest = manifest.as_deref().map(Manifest::decode);
+    let new_index = |position, is_complete| {
+        let index = DelayIndex::new(in_memory_max, position, is_complete);
+        index.forget_below(log.start);
+        index
+    };
     let fresh = |position, is_complete| Found {
-        index: DelayIndex::new(in_memory_max, position, is_complete).skipping(quarantined),
+        index: new_index(position, is_complete).skipping(quarantined),
         has_manifest: false,
     };
     let is_corrupt = matches!(manifest, Some(None));
@@ -141,7 +146,7 @@ pub(crate) async fn open(
     for file in files.iter().filter(|file| file.name.ends_with(RUN_SUFFIX)) {
         disk.remove_file(&join(directory, &file.name)).await?;
     }
-    let index = DelayIndex::new(in_memory_max, log.start, true).of_truncated_log(is_truncated);
+    let index = new_index(log.start, true).of_truncated_log(is_truncated);
     Ok(Found { index, has_manifest: true })
 }
 
@@ -253,7 +258,7 @@ impl Saver {
             self.flush_wanted.raise_to(position);
             self.flushed.wait(position).await?;
             let skipped = self.index.skipped_before(position);
-            self.write(&Manifest { position, skipped, ..Manifest::default() }).await?;
+            self.write(Manifest { position, skipped, ..Manifest::default() }).await?;
         }
         Ok(())
     }
@@ -274,7 +279,7 @@ impl Saver {
             if self.index.is_corrupt() {
                 // Make the next startup rebuild the index.
                 let noted_to = if self.index.is_truncated() { u64::MAX } else { last.position };
-                self.write(&Manifest::for_rebuild(noted_to)).await?;
+                self.write(Manifest::for_rebuild(noted_to)).await?;
             }
             return Ok(None);
         };
@@ -287,7 +292,7 @@ impl Saver {
             self.flush_wanted.raise_to(saved.position);
             self.flushed.wait(saved.position).await?;
             self.write_runs().await?;
-            self.write(&frozen.manifest).await?;
+            self.write(frozen.manifest).await?;
             obsolete.extend(frozen.used_up);
             for number in obsolete {
                 self.remove(&run_name(number)).await;
@@ -302,8 +307,13 @@ impl Saver {
         self.last.lock().position
     }
 
-    async fn write(&self, manifest: &Manifest) -> io::Result<()> {
-        write(&self.disk, &self.directory, manifest).await?;
+    async fn write(&self, mut manifest: Manifest) -> io::Result<()> {
+        // The segments before the floor may only be missing. If they return, the index is rebuilt.
+        let floor = self.index.floor();
+        if floor > 0 {
+            manifest.skipped.push(0..floor);
+        }
+        write(&self.disk, &self.directory, &manifest).await?;
         self.has_manifest.raise_to(1);
         Ok(())
     }

@@ -222,6 +222,22 @@ fn corrupt_page_makes_the_next_startup_rebuild_the_index() {
 }
 
 #[test]
+fn failing_message_of_a_deleted_segment_is_dropped() {
+    let index = DelayIndex::new(IN_MEMORY_MAX, 0, true);
+    let entries = [0, 10, 20].map(|physical| Entry { due_ms: 1, kind: 1, physical });
+    let [failing, in_flight, stored] = entries;
+    index.apply(&mut entries.map(Event::Parked).into(), 30);
+    let take_due = |at_hours| index.take_due(2, Monotonic(Duration::from_hours(at_hours)), 10);
+    assert_eq!(take_due(0), entries);
+    index.fail(&failing, Monotonic(Duration::ZERO));
+    index.forget_below(stored.physical);
+    assert!(index.drop_if_deleted(&in_flight));
+    assert!(!index.drop_if_deleted(&stored));
+    index.put_back(&stored);
+    assert_eq!(take_due(1), [stored]);
+}
+
+#[test]
 fn truncation_is_reported_until_the_index_is_saved() {
     let world = World::new(1);
     let disk = world.runtime(&world.node("broker")).disk;
