@@ -118,12 +118,14 @@ mod tests {
     fn both_mark_versions_are_read_and_modification_invalidates_them() {
         let old = Page::read(&page(b"hotfire1", &[700, 3]));
         assert_eq!(old.mark, Some(Mark { durable_to: 700, committed_to: 700, index_file: 0 }));
-        let mut bytes = page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 7]);
+        let mut bytes = page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 7 << 32]);
         let new = Page::read(&bytes);
         assert_eq!(
             new.mark,
             Some(Mark { durable_to: 900, committed_to: 900, index_file: 20_260_101_000_000_000 })
         );
+        let rebuilding = Page::read(&page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 0]));
+        assert_eq!(rebuilding.mark.map(|mark| mark.index_file), Some(0));
         bytes[3] ^= 1;
         assert!(Page::read(&bytes).is_void);
         assert_eq!(Page::read(&[]), Page::default());
